@@ -246,6 +246,7 @@ impl Driver {
             self.probe_kernel(node);
         }
         self.view.live_hosts = self.hosts.live();
+        self.view.returned_hosts = self.hosts.returned();
         self.published.send_if_modified(|published| {
             let updated = **published != self.view;
             if updated {

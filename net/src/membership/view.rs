@@ -25,6 +25,9 @@ pub struct View {
     /// The absent nodes whose kernels have answered throughout their absence. Only their daemons are
     /// missing, so their containers keep running.
     pub live_hosts: BTreeSet<NodeId>,
+    /// The absent nodes whose kernels answer again after a silence. Their containers still run
+    /// unless they have rebooted.
+    pub returned_hosts: BTreeSet<NodeId>,
     /// The task phases that nodes have announced.
     pub tasks: BTreeMap<(NodeId, TaskId), Phase>,
     /// Number of nodes in the cluster, including this one.

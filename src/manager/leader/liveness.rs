@@ -198,9 +198,10 @@ impl Liveness {
         &mut self,
         updates: &[NodeObservation],
     ) -> Vec<(NodeId, Nanos)> {
+        let is_update = |why: &str| why == HOST_LOST || why == NodeStatus::HOST_RETURNED;
         let down = updates
             .iter()
-            .filter(|it| matches!(&it.state, Some((NodeState::Down, why)) if why != HOST_LOST));
+            .filter(|it| matches!(&it.state, Some((NodeState::Down, why)) if !is_update(why)));
         down.map(|it| {
             let silence = self.known(it.node).heard.elapsed().as_nanos();
             (it.node, Nanos(i64::try_from(silence).unwrap_or(i64::MAX)))
@@ -248,7 +249,15 @@ impl Liveness {
                     && !node.goes_down()
                     && state.supports(Feature::DaemonTimeout);
                 let grace = is_live.then(|| daemon_timeout.to_std());
-                self.check_node(node, absence, grace, tolerated, status_message(node.id))
+                let has_returned = view.returned_hosts.contains(&id);
+                self.check_node(
+                    node,
+                    absence,
+                    grace,
+                    has_returned,
+                    tolerated,
+                    status_message(node.id),
+                )
             })
             .collect();
         self.last_check = Instant::now();
@@ -281,6 +290,7 @@ impl Liveness {
         node: &Node,
         absence: Option<Absence>,
         grace: Option<Duration>,
+        has_returned: bool,
         tolerated: Duration,
         status_message: String,
     ) -> Option<NodeObservation> {
@@ -309,7 +319,8 @@ impl Liveness {
             grace,
         );
         // A host is probed only while gossip misses its daemon, and needs time to answer.
-        let is_host_lost = grace.is_none() && missed_for.is_some_and(|it| it >= DOWN_AFTER);
+        let is_host_lost =
+            grace.is_none() && !has_returned && missed_for.is_some_and(|it| it >= DOWN_AFTER);
         let current_state = node.status.state;
         observation.state = match verdict {
             _ if is_admitting && !known.has_contact && absence.is_none() => None,
@@ -326,6 +337,9 @@ impl Liveness {
             }
             Verdict::Down(_) if is_host_lost && node.status.is_only_daemon_down() => {
                 Some((NodeState::Down, HOST_LOST.to_owned()))
+            }
+            Verdict::Down(_) if has_returned && was_host_lost(node) => {
+                Some((NodeState::Down, NodeStatus::HOST_RETURNED.to_owned()))
             }
             Verdict::Unreachable if current_state == NodeState::Ready && silence >= tolerated => {
                 known.is_down_proposed = true;
@@ -420,7 +434,7 @@ fn evaluate(silence: Duration, has_contact: bool, absence: Option<(Absence, Dura
         };
     match absence.map(|(absence, _)| absence) {
         Some(Absence::Silent) if missed => {
-            return Verdict::Down("no response from the node or its kernel");
+            return Verdict::Down(HOST_SILENT);
         }
         // Its neighbours already waited out the grace period before this leader was elected.
         Some(Absence::Unresponsive) if missed && !has_contact => {
@@ -441,6 +455,13 @@ fn evaluate(silence: Duration, has_contact: bool, absence: Option<(Absence, Dura
     }
 }
 
+/// Returns whether a node is down because its host fell silent without announcing a shutdown.
+fn was_host_lost(node: &Node) -> bool {
+    [HOST_SILENT, HEARTBEAT_FAILURE, HOST_LOST].contains(&node.status.message.as_str())
+        && !node.was_shut_down()
+}
+
+const HOST_SILENT: &str = "no response from the node or its kernel";
 const HEARTBEAT_FAILURE: &str = "heartbeat failure";
 /// The message of a node that was already down when its host failed.
 const HOST_LOST: &str = "heartbeat failure; its host no longer responds";
@@ -625,6 +646,19 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_node_that_only_the_leader_misses_keeps_its_traffic() {
         assert_eq!(keeps_traffic(vec![View::default()]).await, [true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_that_returns_without_its_daemon_regains_its_traffic() {
+        let id = gossip::NodeId(NodeId::from_bits(1).bits());
+        let responds = [false, true, true, false, true];
+        let views = responds.map(|has_returned| {
+            let mut view = View::default();
+            view.absent.insert(id, Absence::Silent);
+            view.returned_hosts.extend(has_returned.then_some(id));
+            view
+        });
+        assert_eq!(keeps_traffic(views.to_vec()).await, responds);
     }
 
     #[tokio::test(start_paused = true)]

@@ -364,9 +364,12 @@ impl NodeStatus {
         "its daemon does not respond; its containers keep running";
     /// The message of a node in the state `Down` whose host has never stopped responding.
     pub const DAEMON_DOWN: &'static str = "heartbeat failure; its host still responds";
+    /// The message of a node in the state `Down` whose host has returned without its daemon.
+    pub const HOST_RETURNED: &'static str = "heartbeat failure; its host responds again";
 
     pub fn is_only_daemon_down(&self) -> bool {
-        self.state == NodeState::Down && self.message == Self::DAEMON_DOWN
+        self.state == NodeState::Down
+            && (self.message == Self::DAEMON_DOWN || self.message == Self::HOST_RETURNED)
     }
 
     pub fn has_left(&self) -> bool {
