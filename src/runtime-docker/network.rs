@@ -23,6 +23,9 @@ impl Docker {
         desired: &DesiredEngineNetwork,
     ) -> Result<(), RuntimeError> {
         let client = self.client().await?;
+        let bridge = desired.bridge.clone();
+        let gateway = desired.gateway;
+        let restore = move || restore_bridge(&bridge, gateway);
         // Engines allow duplicate network names, so check first.
         let found = client
             .bollard
@@ -34,10 +37,8 @@ impl Docker {
             Err(error) => return Err(error),
             Ok(found) => match compare_network(&found, desired, client.isolates_bridges) {
                 NetworkMatch::Same => {
-                    let bridge = desired.bridge.clone();
-                    let gateway = desired.gateway;
                     // After a failure, the data path keeps reporting the bridge as missing.
-                    change_bridge(&desired.name, move || restore_bridge(&bridge, gateway)).await;
+                    change_bridge(&desired.name, restore).await;
                     return Ok(());
                 }
                 NetworkMatch::Foreign => {
@@ -62,7 +63,11 @@ impl Docker {
             .await
             .map_err(|error| runtime_error(Call::CreateNetwork, error));
         match created {
-            Ok(_) => Ok(()),
+            Ok(_) => {
+                // Finding the new bridge now allows restoring it later.
+                change_bridge(&desired.name, restore).await;
+                Ok(())
+            }
             Err(RuntimeError::NetworkConflict(message)) => {
                 Err(self.explain_conflict(&client, desired, message).await)
             }

@@ -70,6 +70,14 @@ fn extended_a_deleted_bridge_is_restored_without_an_engine_restart() -> Result<(
         let bridge = "$(ip -br link show type bridge | grep -o '^swr-[^ ]*')";
         on_engine(host, &format!("ip link delete {bridge}"))?;
         eventually("requests are answered", 2 * WAIT_LIMIT, || requests(&hosts))?;
+        wait_for_health(host)?;
+
+        let vxlan = "$(ip -br link show type vxlan | grep -o '^swx-[0-9]*')";
+        on_engine(
+            host,
+            &format!("ip link delete {bridge}; ip link delete {vxlan}"),
+        )?;
+        eventually("requests are answered", 2 * WAIT_LIMIT, || requests(&hosts))?;
         wait_for_health(host)
     };
     hosts.explain(steps())

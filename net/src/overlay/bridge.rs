@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rtnetlink::LinkBridge;
 use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
@@ -13,6 +14,9 @@ use super::attachment::{connect, request};
 use super::observe::{controller_of, name_of};
 use super::{TUNNEL_PREFIX, mac_of};
 
+/// Whether one of the engine's bridges has been found in the network namespace of this process.
+static HAS_SEEN_BRIDGE: AtomicBool = AtomicBool::new(false);
+
 /// Creates the bridge `name` if it was deleted. The engine must still have its network.
 pub fn restore_bridge(name: &str, gateway: Ipv4Addr) -> io::Result<()> {
     let socket = connect()?;
@@ -22,13 +26,17 @@ pub fn restore_bridge(name: &str, gateway: Ipv4Addr) -> io::Result<()> {
         NLM_F_ACK,
     ) {
         Err(error) if is_missing(&error) => {}
-        found => return found.map(drop),
+        Err(error) => return Err(error),
+        Ok(_) => {
+            HAS_SEEN_BRIDGE.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
     }
-    // A deleted bridge leaves its VXLAN device behind. Without one, the engine may just have its
-    // bridges in another network namespace.
+    // The engine may just have its bridges in another network namespace. An earlier bridge rules
+    // that out, and so does the VXLAN device that a deleted one leaves behind.
     let all_links = RouteNetlinkMessage::GetLink(LinkMessage::default());
     let links = request(&socket, all_links, NLM_F_DUMP)?;
-    if links.iter().any(is_detached_tunnel) {
+    if HAS_SEEN_BRIDGE.load(Ordering::Relaxed) || links.iter().any(is_detached_tunnel) {
         tracing::warn!(bridge = name, "a bridge was deleted; creating it again");
         // The reconciler gives a bridge with this MAC address its gateway addresses back.
         let bridge = LinkBridge::new(name).address(mac_of(gateway).0.to_vec());
