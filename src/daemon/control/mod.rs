@@ -167,6 +167,13 @@ impl Control for Daemon {
 
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
         let manager = self.wait_for_manager().await?;
+        let result = self.in_node_runtime(manager.store().read()).await;
+        if !matches!(result, Err(Unavailable::NotManager)) {
+            return result;
+        }
+        // The manager stopped during the read, perhaps only to restart.
+        drop(manager);
+        let manager = self.wait_for_manager().await?;
         self.in_node_runtime(manager.store().read()).await
     }
 
