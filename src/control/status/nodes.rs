@@ -73,13 +73,16 @@ pub(super) fn missing_managers(
         let addr = node.map_or("unknown", |node| node.addr.as_str());
         let name = name_of(state, *id);
         let missed_since = consensus.missed_since.get(id).copied();
+        let mut next = format!("restart it, or check that UDP traffic to {addr} is allowed");
+        // Removing a node needs a quorum.
+        if report.has_quorum {
+            next += &format!("; if it is permanently lost: swarmr node rm --force {id}");
+        }
         report.problem(
             MANAGER_SILENT,
             (&name, missed_since),
             format!("manager {name} ({addr}) is unreachable{since}"),
-            format!(
-                "restart it, or check that UDP traffic to {addr} is allowed; if it is permanently lost: swarmr node rm --force {id}"
-            ),
+            next,
         );
     }
     let is_at_risk =
