@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::body::Incoming;
-use hyper::{HeaderMap, Request};
+use hyper::{HeaderMap, Request, StatusCode};
 use serde_json::{Value, json};
 use swarmr_client::{Client, ClientError, target};
 use swarmr_http_server::Query;
@@ -42,6 +42,8 @@ struct EngineProcess {
     /// `exec` or `containers`.
     kind: &'static str,
     id: String,
+    /// Whether the engine ends the output when the input ends, although the process keeps running.
+    detaches: bool,
 }
 
 /// The protocol that a client has negotiated, and the streams that it has requested.
@@ -82,6 +84,7 @@ pub(crate) async fn exec(pod: PodRequest, request: Request<Incoming>) -> Result<
         client,
         kind: "exec",
         id,
+        detaches: false,
     };
     connection.upgrade(&pod, request, move |link| async move {
         let started = process.client.upgrade(&start, &options).await;
@@ -97,10 +100,11 @@ pub(crate) async fn attach(
     let (container, streams) = requested(&pod, &query)?;
     let connection = Connection::negotiate(request.headers(), streams)?;
     let mut streams = connection.streams;
-    let process = EngineProcess {
+    let mut process = EngineProcess {
         client: pod.docker.client(),
         kind: "containers",
         id: container.id.to_string(),
+        detaches: false,
     };
     let require_running = |found: &Value| {
         if found["State"]["Running"] == true {
@@ -112,6 +116,7 @@ pub(crate) async fn attach(
     let found = process.inspect().await.map_err(status)?;
     streams.tty = found["Config"]["Tty"] == true;
     streams.stdin &= found["Config"]["OpenStdin"] == true;
+    process.detaches = streams.stdin && !streams.tty && found["Config"]["StdinOnce"] != true;
     let path = attach_target(&process.id, streams.stdin);
     require_running(&found)?;
     let engine = upgrade(&process.client, &path).await?;
@@ -214,6 +219,26 @@ impl EngineProcess {
         let path = target(&[self.kind, &self.id, "json"], &[]);
         self.client.get(&path).await
     }
+
+    /// Returns the exit code to report, or `None` if the output should not have ended yet. A lost
+    /// connection to the engine looks like the end of the output, so only `inspected` can tell.
+    fn outcome(&self, inspected: Result<Value, ClientError>) -> Result<Option<i64>, Status> {
+        if self.kind == "exec" {
+            let found = inspected.map_err(status)?;
+            let has_ended = found["Running"] == false;
+            return Ok(found["ExitCode"].as_i64().filter(|_| has_ended));
+        }
+        // Kubernetes reports no exit code for an attached container.
+        match inspected {
+            Ok(found) => Ok((self.detaches || found["State"]["Running"] == false).then_some(0)),
+            // It has been removed, with its pod or for a restart.
+            Err(ClientError::Refused {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }) => Ok(Some(0)),
+            Err(error) => Err(status(error)),
+        }
+    }
 }
 
 impl Process for EngineProcess {
@@ -231,16 +256,8 @@ impl Process for EngineProcess {
     }
 
     async fn exit_code(&self) -> Result<i64, Status> {
-        // Kubernetes reports no exit code for an attached container.
-        if self.kind != "exec" {
-            return Ok(0);
-        }
         for attempt in 0..ATTEMPTS {
-            let found = self.inspect().await.map_err(status)?;
-            if let Some(code) = found["ExitCode"]
-                .as_i64()
-                .filter(|_| found["Running"] == false)
-            {
+            if let Some(code) = self.outcome(self.inspect().await)? {
                 return Ok(code);
             }
             sleep(INITIAL_BACKOFF * 2_u32.pow(attempt)).await;
@@ -260,6 +277,32 @@ mod tests {
     fn an_attachment_replaces_the_engines_detach_keys() {
         let path = attach_target("c", true);
         assert!(path.contains("&detachKeys=ctrl-%5E"), "{path}");
+    }
+
+    #[test]
+    fn an_attachment_succeeds_only_if_its_output_is_complete() {
+        let mut process = EngineProcess {
+            client: Client::new("unused.sock".as_ref(), "test"),
+            kind: "containers",
+            id: "c".to_owned(),
+            detaches: false,
+        };
+        let running = |it: bool| Ok(json!({"State": {"Running": it, "ExitCode": 3}}));
+        let refused = |status| {
+            Err(ClientError::Refused {
+                status,
+                code: None,
+                message: String::new(),
+            })
+        };
+        assert_eq!(process.outcome(running(false)).unwrap(), Some(0));
+        assert_eq!(process.outcome(running(true)).unwrap(), None);
+        let removed = process.outcome(refused(StatusCode::NOT_FOUND));
+        assert_eq!(removed.unwrap(), Some(0));
+        let unreachable = process.outcome(refused(StatusCode::SERVICE_UNAVAILABLE));
+        assert_eq!(unreachable.unwrap_err().code, 503);
+        process.detaches = true;
+        assert_eq!(process.outcome(running(true)).unwrap(), Some(0));
     }
 
     #[test]
