@@ -53,6 +53,11 @@ pub(super) async fn serve<F: Future<Output = ()>>(
     let work = async {
         let all_open = async { opened.wait_for(|ids| ids.len() >= count).await.is_ok() };
         if timeout(OPEN_TIMEOUT, all_open).await == Ok(true) {
+            // Go's client takes an empty status for a success, also if the connection has broken.
+            // A space is no valid JSON until the status follows it.
+            if matches!(status_format, StatusFormat::Json) {
+                drop(near.output.send(in_channel(STATUS, b" ")).await);
+            }
             return session(near).await;
         }
         let message = format!(
@@ -231,6 +236,15 @@ mod tests {
             .expect(&[(3, "", true), (5, "", true), (1, "", true)])
             .await;
         assert_eq!(client.next().await, None);
+    }
+
+    #[tokio::test]
+    async fn a_session_that_is_cut_off_leaves_an_incomplete_status() {
+        let (link, server) = Link::pair();
+        tokio::spawn(serve(server, 1, StatusFormat::Json, |_| async {}));
+        let mut client = Client::new(link);
+        assert_eq!(client.open(1, &["streamType", "error"]).await, ACCEPTED);
+        client.expect(&[(1, " ", false), (1, "", true)]).await;
     }
 
     #[tokio::test]
