@@ -39,6 +39,10 @@ pub struct Readiness {
     pub port: u16,
     /// Why the node should get no requests. `None` while it is ready.
     pub unready_reason: Option<String>,
+    /// An IPv4 address of this host that accepts connections only while its data path is intact.
+    pub resolver: Option<SocketAddr>,
+    /// The readiness endpoints of some other nodes.
+    pub other_nodes: Vec<SocketAddr>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

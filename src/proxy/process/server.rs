@@ -20,7 +20,7 @@ use super::launch::IDENTITY_VARIABLE;
 use super::message::{Activity, REQUEST_BYTES_MAX, Request, Response, receive, send};
 use super::{folder, privileges};
 use crate::tls::seed_random_generator;
-use crate::{Config, Proxy, readiness};
+use crate::{Config, Proxy, Readiness, readiness, self_check};
 
 /// How long a replaced process may keep its connections. It runs code that may lack security fixes.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -72,13 +72,14 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
         retiring: CancellationToken::new(),
         configured: watch::Sender::new(0),
         draining: watch::Sender::default(),
+        readiness: watch::Sender::default(),
         unready_reason: watch::Sender::default(),
         has_daemon: watch::Sender::new(false),
     };
     tokio::select! {
         () = server.accept(listener) => {}
         () = server.track_draining() => {}
-        () = server.withdraw_when_outdated() => {}
+        () = server.check_without_daemon() => {}
         () = server.wait_until_retired() => {}
         () = wait_until_deleted(&socket.file) => {
             tracing::warn!("the proxy's control socket was deleted; exiting");
@@ -107,6 +108,8 @@ struct Server {
     configured: watch::Sender<u64>,
     /// All of the activity but `waiting`.
     draining: watch::Sender<Activity>,
+    /// What the daemon has sent last.
+    readiness: watch::Sender<Readiness>,
     unready_reason: watch::Sender<Option<String>>,
     /// Whether any control connection is open.
     has_daemon: watch::Sender<bool>,
@@ -208,9 +211,11 @@ impl Server {
             proxy.configure(Arc::unwrap_or_clone(config))
         };
         let mut problems = tokio::task::spawn_blocking(apply).await?;
-        if let Some(readiness) = readiness {
-            self.unready_reason.send_replace(readiness.unready_reason);
+        if let Some(readiness) = &readiness {
+            self.unready_reason
+                .send_replace(readiness.unready_reason.clone());
         }
+        self.readiness.send_replace(readiness.unwrap_or_default());
         let mut unwanted = std::mem::take(&mut *listeners);
         for socket in sockets
             .into_iter()
@@ -296,16 +301,23 @@ impl Server {
         }
     }
 
-    /// Makes the node unready once its daemon is absent and a request shows that the backends have
-    /// changed. The absence alone must not count, because all daemons may be stopped together. The
-    /// next daemon's configuration ends it.
-    async fn withdraw_when_outdated(&self) {
+    /// Makes the node unready once its daemon is absent, and its data path is broken or a request
+    /// shows that the backends have changed. The absence alone must not count, because all daemons may
+    /// be stopped together. The next daemon's configuration ends it.
+    async fn check_without_daemon(&self) {
         let mut has_daemon = self.has_daemon.subscribe();
         while has_daemon.wait_for(|it| !it).await.is_ok() {
             let undelivered = self.proxy.undelivered_requests();
             let withdraw = async {
                 sleep(DAEMON_ABSENT_AFTER).await;
+                let readiness = self.readiness.borrow().clone();
                 while self.proxy.undelivered_requests() == undelivered {
+                    let reason = if self_check::should_withdraw(&readiness).await {
+                        Some("the daemon is stopped, and the node's network is broken".to_owned())
+                    } else {
+                        readiness.unready_reason.clone()
+                    };
+                    self.unready_reason.send_replace(reason);
                     sleep(HEARTBEAT).await;
                 }
                 let reason = "the daemon is stopped, and the backends have changed";

@@ -32,13 +32,18 @@ impl Configurator {
     }
 
     /// Returns the version of the configuration.
-    pub(super) fn set_routes(&self, mut config: Option<Config>, ready_port: Option<u16>) -> u64 {
+    pub(super) fn set_routes(
+        &self,
+        mut config: Option<Config>,
+        readiness: Option<Readiness>,
+    ) -> u64 {
         let mut latest = self.latest.lock();
-        if let Some(port) = ready_port {
-            config.get_or_insert_default().readiness = Some(readiness(port, latest.verdict));
+        if let Some(mut readiness) = readiness {
+            readiness.unready_reason = latest.verdict.unready_reason().map(str::to_owned);
+            config.get_or_insert_default().readiness = Some(readiness);
         }
         let config = config.map(Arc::new);
-        latest.config = config.clone().filter(|_| ready_port.is_some());
+        latest.config = config.clone().filter(|it| it.readiness.is_some());
         self.driver.configure(config)
     }
 
@@ -46,16 +51,10 @@ impl Configurator {
         let mut latest = self.latest.lock();
         latest.verdict = verdict;
         if let Some(config) = &mut latest.config {
-            let known = &mut Arc::make_mut(config).readiness;
-            *known = known.as_ref().map(|it| readiness(it.port, verdict));
+            if let Some(readiness) = &mut Arc::make_mut(config).readiness {
+                readiness.unready_reason = verdict.unready_reason().map(str::to_owned);
+            }
             self.driver.configure(Some(config.clone()));
         }
-    }
-}
-
-fn readiness(port: u16, verdict: Verdict) -> Readiness {
-    Readiness {
-        port,
-        unready_reason: verdict.unready_reason().map(str::to_owned),
     }
 }

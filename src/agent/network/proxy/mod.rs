@@ -11,10 +11,11 @@ mod external_names;
 pub(crate) mod readiness;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 use swarmr_protocol::load::ProxyStatus;
+use swarmr_proxy::Readiness;
 use swarmr_proxy::process::Status;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 use swarmr_state::Feature;
@@ -30,8 +31,12 @@ use self::external_names::ExternalNames;
 use self::readiness::Findings;
 use super::gossip_health::Exclusions;
 use super::progress::Progress;
+use super::resolver::DNS_PORT;
 
 pub use self::driver::ProxyDriver;
+
+/// Number of other nodes whose readiness the proxy asks for before it withdraws by itself.
+const ASKED_NODES_MAX: usize = 8;
 
 /// The newest assignment that was passed to the proxy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -129,7 +134,8 @@ impl Submitter {
             let ready_port = assignment.routing.entry_point.ready_port;
             let runs = config.is_some() || ready_port.is_some();
             next.index = runs.then_some(assignment.trust.as_of);
-            next.version = configurator.set_routes(config, ready_port);
+            let readiness = ready_port.map(|port| readiness_settings(assignment, in_force, port));
+            next.version = configurator.set_routes(config, readiness);
         }
         publish(
             &self.findings,
@@ -151,6 +157,35 @@ fn installed(assignment: &Assignment, in_force: &BTreeSet<NetworkId>) -> BTreeSe
         .filter(|it| in_force.contains(&it.id) || is_own_address(it.gateway))
         .map(|network| network.id)
         .collect()
+}
+
+/// Returns what the proxy needs in order to judge the node without a daemon. A connection to a
+/// gateway's DNS port passes swarmr's rules and ends in the data plane process, so it tests both.
+fn readiness_settings(
+    assignment: &Assignment,
+    in_force: &BTreeSet<NetworkId>,
+    port: u16,
+) -> Readiness {
+    let routed = assignment.routing.routes.iter().map(|it| it.network);
+    let published = assignment.published.iter().map(|it| it.network);
+    let needed = BTreeSet::from_iter(routed.chain(published));
+    let networks = assignment.networks.iter();
+    let network = networks
+        .filter(|it| needed.contains(&it.id))
+        .find(|it| in_force.contains(&it.id) || is_own_address(it.gateway));
+    let members = &assignment.members.0;
+    let (before, rest) = members.split_at(members.partition_point(|it| it.node < assignment.node));
+    let others = rest
+        .iter()
+        .chain(before)
+        .filter(|it| it.node != assignment.node);
+    let endpoints = others.filter_map(|it| Some(SocketAddr::new(it.addr?.ip(), port)));
+    Readiness {
+        port,
+        unready_reason: None,
+        resolver: network.map(|it| (it.gateway, DNS_PORT).into()),
+        other_nodes: endpoints.take(ASKED_NODES_MAX).collect(),
+    }
 }
 
 fn is_own_address(address: Ipv4Addr) -> bool {
