@@ -26,6 +26,14 @@ pub struct Instance {
     pub is_routed: bool,
 }
 
+impl Instance {
+    /// Returns whether advertisements must arrive with the highest TTL. A container's packets carry
+    /// its node's address, but have lost a hop. Over IPv6, keepalived does not send with that limit.
+    pub(crate) const fn checks_ttl(&self) -> bool {
+        self.address.is_ipv4() && !self.is_routed
+    }
+}
+
 /// The paths that the configuration names.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Files<'a> {
@@ -66,7 +74,7 @@ vrrp_script daemon {{
 }}
 track_file penalty {{
     file \"{penalty_file}\"
-    weight -40
+    weight -5
 }}
 "
     );
@@ -85,9 +93,7 @@ fn render_instance(instance: &Instance) -> Result<String, KeepalivedError> {
     } = instance;
     let device = plain(&instance.device)?;
     let missed = MISSED_ADVERTISEMENTS + instance.rank;
-    // A container's packets carry its node's address, but have lost a hop. Over IPv6, keepalived
-    // does not send with the highest limit.
-    let checks_ttl = address.is_ipv4() && !instance.is_routed;
+    let checks_ttl = instance.checks_ttl();
     let ttl = if checks_ttl { " min_ttl 255" } else { "" };
     // Without a peer, keepalived would use multicast, and drop the address when a peer arrives.
     // Advertisements to the floating address itself go nowhere.

@@ -2,9 +2,11 @@
 //! docs/design/entry-point.md gives the reasons for the design.
 //!
 //! The process outlives the daemon, so all that is known about it is in one directory, where a later
-//! daemon or `swarmr uninstall` finds it. `config` writes its configuration.
+//! daemon or `swarmr uninstall` finds it. `config` writes its configuration, and `witness` notices an
+//! address with two holders.
 
 mod config;
+mod witness;
 
 use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -22,6 +24,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use config::Instance;
+pub use witness::Witness;
 
 const CONFIG: &str = "keepalived.conf";
 /// A copy of the configuration that the running process has been told to read.
@@ -111,15 +114,20 @@ impl Keepalived {
         self.recorded().into_iter().map(|it| it.0).collect()
     }
 
-    /// keepalived watches the file, so this takes effect at once.
-    pub fn set_priority(&self, priority: Priority) -> Result<(), KeepalivedError> {
+    /// keepalived watches the file, so this takes effect at once. A node that `takes_over` outranks
+    /// only those of the same `priority`.
+    pub fn set_priority(
+        &self,
+        priority: Priority,
+        takes_over: bool,
+    ) -> Result<(), KeepalivedError> {
         let penalty = match priority {
-            Priority::Ready => "0\n",
-            Priority::Degraded => "1\n",
-            Priority::NotReady => "2\n",
-            Priority::ShuttingDown => "3\n",
+            Priority::Ready => 0,
+            Priority::Degraded => 8,
+            Priority::NotReady => 16,
+            Priority::ShuttingDown => 24,
         };
-        self.write(PENALTY, penalty)
+        self.write(PENALTY, &format!("{}\n", penalty - i32::from(takes_over)))
     }
 
     /// Without the result, the node's priority falls after a while, because its backends become
@@ -368,7 +376,7 @@ mod tests {
     async fn a_reused_process_id_is_not_signalled() {
         let directory = tempfile::tempdir().unwrap();
         let keepalived = Keepalived::beside(&directory.path().join("docker.sock"));
-        keepalived.set_priority(Priority::Ready).unwrap();
+        keepalived.set_priority(Priority::Ready, false).unwrap();
         keepalived.write(CONFIG, "#").unwrap();
         for name in [MAIN_PID, VRRP_PID] {
             keepalived

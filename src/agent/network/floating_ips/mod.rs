@@ -8,7 +8,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_keepalived::{Instance, Keepalived, KeepalivedError, Presence, Priority, is_local};
+use swarmr_keepalived::{
+    Instance, Keepalived, KeepalivedError, Presence, Priority, Witness, is_local,
+};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::{AssignedEntryPoint, Assignment};
 use swarmr_state::objects::floating_ip::FloatingIpReport;
@@ -53,6 +55,7 @@ pub(crate) struct FloatingIps {
     held_since: BTreeMap<IpAddr, Instant>,
     release_mark: u64,
     presence: Option<Presence>,
+    witness: Witness,
 }
 
 impl FloatingIps {
@@ -77,6 +80,7 @@ impl FloatingIps {
             held_since: BTreeMap::new(),
             release_mark: 0,
             presence: None,
+            witness: Witness::default(),
         }
     }
 
@@ -112,15 +116,15 @@ impl FloatingIps {
             Verdict::ShuttingDown => Priority::ShuttingDown,
             Verdict::Starting | Verdict::Unbound | Verdict::CutOff => Priority::NotReady,
         };
-        let priority_error = self.keepalived.set_priority(priority).err();
+        let takes_over = self.witness.should_take_over(&instances, &held(assigned));
+        let priority_error = self.keepalived.set_priority(priority, takes_over).err();
         if priority_error.is_none() {
             if self.presence.is_none() {
                 self.presence = self.keepalived.show_presence();
             }
             self.supervise(&instances).await;
         }
-        let addresses = assigned.floating_ips.iter().map(|it| it.address);
-        let held = Vec::from_iter(addresses.filter(|it| is_local(*it)));
+        let held = held(assigned);
         let is_ready = matches!(priority, Priority::Ready | Priority::Degraded);
         self.run_commands(node, assigned, &held, is_ready);
         let unclaimed = held.iter().find(|it| !self.commands.contains_key(it));
@@ -150,6 +154,7 @@ impl FloatingIps {
         }
         self.commands.clear();
         self.held_since.clear();
+        self.witness = Witness::default();
         self.applied = None;
         self.error = None;
         let error = self.keepalived.remove().await.err();
@@ -243,6 +248,11 @@ impl FloatingIps {
             std::mem::replace(known, report) != *known
         });
     }
+}
+
+fn held(assigned: &AssignedEntryPoint) -> Vec<IpAddr> {
+    let addresses = assigned.floating_ips.iter().map(|it| it.address);
+    addresses.filter(|it| is_local(*it)).collect()
 }
 
 /// Returns keepalived's instances for the addresses of which `node` is a candidate.
