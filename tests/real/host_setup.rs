@@ -76,7 +76,7 @@ fn install_script_verifies_the_archive_for_this_architecture() -> Result<()> {
 fn form_and_extend(hosts: &Hosts) -> Result<()> {
     let client = &hosts[0];
     client.sh("mkdir ~/100%")?.ok()?;
-    let init = "TMPDIR=~/100% swarmr init --engine fake --task-history-limit 2 ssh://h2";
+    let init = "TMPDIR=~/100% swarmr init --engine fake --autolock --task-history-limit 2 ssh://h2";
     let plan = client.sh(&format!("{init} ssh://h3 --dry-run"))?.ok()?;
     let address = hosts[2].address();
     ensure!(
@@ -107,6 +107,8 @@ fn form_and_extend(hosts: &Hosts) -> Result<()> {
         again.succeeded() && !again.stderr.contains("ssh://h3:"),
         "{again}"
     );
+    let key = hosts[1].sh("swarmr unlock-key -q")?.ok()?;
+    ensure!(again.stderr.contains(&key), "{again}");
     let nodes = client.sh(LIST_NODES)?.ok()?;
     ensure!(nodes == "h2 Ready manager\nh3 Ready", "{nodes}");
     let swarm = hosts[1].swarmr_api()?.get("/swarm")?;

@@ -116,9 +116,11 @@ pub(super) async fn init(
     ));
     let is_new = prepared.first_entry() == Some(Entry::Init);
     let first_id = prepared.enter(0, &manager).await?;
-    if is_new && creation.auto_lock_managers {
+    // The run that created the cluster may have ended before it showed the key.
+    if creation.auto_lock_managers && (is_new || spec.locks_managers()) {
         context.say(&lock::instructions(&lock::current(&manager).await?));
-    } else if !is_new && !request.is_quiet {
+    }
+    if !is_new && !request.is_quiet {
         context.say(&format!(
             "{first} already manages a cluster, which keeps its address pools, data path port and autolock setting."
         ));
