@@ -134,6 +134,11 @@ fn other_files_in_the_state_directory_are_kept() {
 
     sh(host, "rmdir /var/lib/disk/tls");
     init(host, "", option).unwrap();
+    let refused = host.sh("swarmr uninstall -f --engine fake").unwrap();
+    assert!(
+        refused.code == Some(4) && refused.stderr.contains(option),
+        "{refused}"
+    );
     sh(host, &format!("swarmr uninstall -f --engine fake {option}"));
     assert_eq!(sh(host, "ls -A /var/lib/disk"), "photos");
 }
@@ -203,4 +208,14 @@ fn daemon_options_are_stored_and_the_unit_runs_with_them() {
     sh(host, "swarmr uninstall --force --engine fake");
     assert!(!host.path(OPTIONS).unwrap().exists());
     assert!(host.daemon().is_none());
+
+    let option = "--state-dir /var/lib/other";
+    init(host, "", option).unwrap();
+    sh(host, "systemctl disable --now swarmr.service");
+    let refused = host.sh("swarmr uninstall --engine fake").unwrap();
+    assert!(
+        refused.code == Some(4) && refused.stderr.contains(option),
+        "{refused}"
+    );
+    assert!(host.path(OPTIONS).unwrap().exists());
 }

@@ -18,7 +18,7 @@ use crate::connect::docker_context;
 use crate::connect::options::Global;
 use crate::connect::options::{MachineFlags, hide_machine_flags_except};
 use crate::host::launch::unit::{self, UNIT, Units};
-use crate::host::state_dir;
+use crate::host::{launch, state_dir};
 use crate::output::failure::{Exit, Failure};
 
 /// Filter that matches swarmr's containers and engine networks.
@@ -49,6 +49,13 @@ pub(crate) async fn run(
     global: &Global,
     args: UninstallArgs,
 ) -> Result<(), Failure> {
+    // With other paths, this would stop the daemon and delete the only record of what it leaves.
+    let missing = launch::missing_paths(context, global, &args.machine).await;
+    if !missing.is_empty() {
+        let message = "this host's daemon uses other paths than this command; nothing was removed";
+        let advice = format!("Run the command again with {}.", missing.join(" "));
+        return Err(Failure::new(Exit::Conflict, message).next(advice));
+    }
     let state_dir = &args.machine.state_dir;
     if !args.force {
         ensure_not_in_cluster(context, state_dir).await?;

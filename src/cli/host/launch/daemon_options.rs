@@ -4,7 +4,10 @@ use std::path::Path;
 
 use crate::connect::options::Global;
 use crate::connect::options::{DEFAULT_ENGINE, DEFAULT_SOCKET, DEFAULT_STATE_DIR, MachineFlags};
+use crate::host::remote::quote;
 
+/// The options that say where a daemon keeps its files and containers.
+const PATHS: [&str; 3] = ["--state-dir", "--socket", "--engine"];
 const DEFAULTS: [(&str, &str); 5] = [
     ("--state-dir", DEFAULT_STATE_DIR),
     ("--socket", DEFAULT_SOCKET),
@@ -38,13 +41,26 @@ impl DaemonOption {
         let Some(value) = &self.value else {
             return has(arguments, flag.to_owned());
         };
-        let variable = flag.trim_start_matches('-').replace('-', "_");
         has(arguments, format!("{flag}\0{value}"))
             || has(arguments, format!("{flag}={value}"))
-            || has(
-                environment,
-                format!("SWARMR_{}={value}", variable.to_uppercase()),
-            )
+            || has(environment, format!("{}={value}", self.variable()))
+    }
+
+    fn variable(&self) -> String {
+        let name = self.flag.trim_start_matches('-').replace('-', "_");
+        format!("SWARMR_{}", name.to_uppercase())
+    }
+
+    /// Returns the value that a process was given for this option.
+    fn value_in<'a>(&self, arguments: &'a [String], environment: &'a [String]) -> Option<&'a str> {
+        let assigned = |list: &'a [String], name: &str| {
+            let mut entries = list.iter();
+            entries.find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))
+        };
+        let pair = arguments.windows(2).find(|pair| pair[0] == self.flag);
+        pair.map(|pair| pair[1].as_str())
+            .or_else(|| assigned(arguments, self.flag))
+            .or_else(|| assigned(environment, &self.variable()))
     }
 }
 
@@ -87,9 +103,49 @@ pub(super) fn all(global: &Global, machine: &MachineFlags) -> Vec<DaemonOption> 
         .collect()
 }
 
+/// Returns the paths of a daemon that differ from those of `options`, as options for a shell.
+pub(super) fn other_paths(
+    options: &[DaemonOption],
+    arguments: &[String],
+    environment: &[String],
+) -> Vec<String> {
+    let location = |value: &str| {
+        let path = Path::new(value.strip_prefix("unix://").unwrap_or(value));
+        let resolved = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        path.is_absolute().then_some(resolved)
+    };
+    let paths = options.iter().filter(|it| PATHS.contains(&it.flag));
+    let others = paths.filter_map(|option| {
+        let theirs = option.value_in(arguments, environment)?;
+        let differs = Some(location(theirs)?) != option.value.as_deref().and_then(location);
+        differs.then(|| format!("{} {}", option.flag, quote(theirs)))
+    });
+    others.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_paths_that_lead_elsewhere_are_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
+        std::os::unix::fs::symlink("/", &link).unwrap();
+        let options = [DaemonOption {
+            flag: "--state-dir",
+            value: Some(link.display().to_string()),
+        }];
+        let others = |arguments: &[&str], variable: &str| {
+            let arguments = Vec::from_iter(arguments.iter().map(|it| (*it).to_owned()));
+            other_paths(&options, &arguments, &[variable.to_owned()]).join(" ")
+        };
+        let variable = "SWARMR_STATE_DIR=/a b";
+        assert_eq!(others(&["daemon"], variable), "--state-dir '/a b'");
+        assert_eq!(others(&["--state-dir=/c"], variable), "--state-dir /c");
+        assert_eq!(others(&["--state-dir", "/"], variable), "");
+        assert_eq!(others(&["daemon"], "HOME=/c"), "");
+    }
 
     #[test]
     fn an_option_is_found_in_each_form_that_a_daemon_takes() {

@@ -108,6 +108,31 @@ pub(crate) fn options_for_another_host(global: &Global, machine: &MachineFlags) 
     options.iter().flat_map(DaemonOption::words).collect()
 }
 
+/// Returns the path options that this command lacks to mean the host's daemon: the running one,
+/// or else that of the unit.
+pub(crate) async fn missing_paths(
+    context: &Context,
+    global: &Global,
+    machine: &MachineFlags,
+) -> Vec<String> {
+    let options = daemon_options::all(global, machine);
+    if let Some(pid) = context.client.server_pid().await {
+        let [arguments, environment] = ["cmdline", "environ"].map(|file| {
+            let list = read_process_file(pid, file).unwrap_or_default();
+            Vec::from_iter(list.split('\0').map(str::to_owned))
+        });
+        return daemon_options::other_paths(&options, &arguments, &environment);
+    }
+    let units = Units::of_host().filter(|_| unit::applies(global, machine));
+    let stored = units.map(|it| it.stored_arguments()).unwrap_or_default();
+    daemon_options::other_paths(&options, &stored, &[])
+}
+
+fn read_process_file(pid: i32, file: &str) -> Option<String> {
+    let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
 /// Installs the unit if there is none, and stores this command's daemon options for it.
 fn configure_unit(
     context: &Context,
@@ -148,15 +173,11 @@ async fn apply_to_running(
     let Some(pid) = context.client.server_pid().await else {
         return Ok(());
     };
-    let read = |file: &str| {
-        let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
-        Some(String::from_utf8_lossy(&bytes).into_owned())
-    };
     // The process may be in another PID namespace.
-    let Some(arguments) = read("cmdline") else {
+    let Some(arguments) = read_process_file(pid, "cmdline") else {
         return Ok(());
     };
-    let environment = read("environ").unwrap_or_default();
+    let environment = read_process_file(pid, "environ").unwrap_or_default();
     missing.retain(|option| !option.is_set(&arguments, &environment));
     if missing.is_empty() {
         return Ok(());

@@ -100,6 +100,13 @@ impl Units {
         Ok(path)
     }
 
+    /// Returns the words of the stored command line, or none.
+    pub(super) fn stored_arguments(&self) -> Vec<String> {
+        let text = fs::read_to_string(self.options_file()).unwrap_or_default();
+        let command = text.lines().rev().find_map(|line| line.strip_prefix(START));
+        split(command.unwrap_or_default())
+    }
+
     /// Removes the files that `init` and `join` wrote, and returns those that existed.
     pub(crate) fn remove(&self) -> Result<Vec<PathBuf>, Failure> {
         let mut files = vec![self.options_file(), self.directories[0].join(UNIT)];
@@ -146,6 +153,29 @@ impl Units {
                 && fs::read_to_string(file).is_ok_and(sets_start)
         })
     }
+}
+
+/// Splits a command line into the words that [`quote`] was given.
+fn split(command: &str) -> Vec<String> {
+    let command = command.replace("%%", "%").replace("$$", "$");
+    let mut characters = command.chars();
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut is_quoted = false;
+    while let Some(character) = characters.next() {
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '\\' => match characters.next() {
+                Some('n') => word.push('\n'),
+                escaped => word.extend(escaped),
+            },
+            ' ' if !is_quoted => words.push(std::mem::take(&mut word)),
+            _ => word.push(character),
+        }
+    }
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    words
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
@@ -233,6 +263,7 @@ mod tests {
                         --state-dir \"/a b\" --traces http://u:50%%$$x@h\n";
         assert!(text.ends_with(expected), "{text}");
         assert!(text.contains("[Unit]\nRequiresMountsFor=\"/a b\"\n"));
+        assert_eq!(units.stored_arguments()[2..], arguments);
 
         assert_eq!(units.remove().unwrap().len(), 2);
         assert_eq!(fs::read_dir(&units.directories[0]).unwrap().count(), 0);
