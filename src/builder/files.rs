@@ -188,6 +188,12 @@ impl Files {
         }
     }
 
+    pub(super) fn directory_modes(&self) -> impl Iterator<Item = (&Path, u32)> {
+        let entries = self.0.iter();
+        let directories = entries.filter(|(_, entry)| matches!(entry.kind, Kind::Directory));
+        directories.map(|(path, entry)| (path.as_path(), entry.permissions & 0o7777))
+    }
+
     /// Adds a file at the top.
     pub(super) fn add(&mut self, name: &str, content: Vec<u8>) {
         let kind = Kind::File(Content::Generated(content.into()));

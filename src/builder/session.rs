@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -29,6 +30,7 @@ use super::ssh::SshRelay;
 use super::{BuildJob, file_sync};
 
 const BUFFER_BYTES: usize = 32 << 10;
+const DEFAULT_DIRECTORY_MODE: u32 = 0o755;
 
 const DIFF_COPY: &str = "/moby.filesync.v1.FileSync/DiffCopy";
 pub(super) const CHECK_AGENT: &str = "/moby.sshforward.v1.SSH/CheckAgent";
@@ -54,6 +56,26 @@ pub(super) struct Services {
     pub(super) ssh: Arc<SshRelay>,
 }
 
+/// The engine receives a context into the directory of the last one with this key. Its cache does not
+/// notice if the mode of a directory there changes, so contexts share a key only if their modes agree.
+pub(super) fn shared_key(namespace: &str, trees: &BTreeMap<String, Arc<Files>>) -> String {
+    let mut hasher = DefaultHasher::new();
+    for (name, files) in trees {
+        let mut counts = BTreeMap::new();
+        for (_, mode) in files.directory_modes() {
+            *counts.entry(mode).or_insert(0_usize) += 1;
+        }
+        // Adding or removing a directory with the usual mode keeps the key.
+        let usual = counts.into_iter().max_by_key(|(_, count)| *count);
+        let usual = usual.map_or(DEFAULT_DIRECTORY_MODE, |(mode, _)| mode);
+        let others = Vec::from_iter(files.directory_modes().filter(|(_, mode)| *mode != usual));
+        if usual != DEFAULT_DIRECTORY_MODE || !others.is_empty() {
+            (name, usual, others).hash(&mut hasher);
+        }
+    }
+    format!("swarmr-{namespace}-{:016x}", hasher.finish())
+}
+
 /// The parts of Docker's `AuthConfig` that BuildKit takes.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -73,8 +95,7 @@ impl Session {
         services: Services,
     ) -> Result<Self, ApiError> {
         let id = format!("{:032x}", rand::random::<u128>());
-        // The engine receives a context into the directory of the last one with this key.
-        let key = format!("swarmr-{}", services.job.request.namespace);
+        let key = shared_key(&services.job.request.namespace, &services.directories);
         let mut metadata = vec![
             ("x-docker-expose-session-uuid", id.as_str()),
             ("x-docker-expose-session-sharedkey", key.as_str()),

@@ -335,6 +335,22 @@ fn an_archive_becomes_a_sorted_tree() {
     }
 }
 
+#[test]
+fn contexts_share_a_directory_only_if_their_modes_agree() {
+    let key = |modes: &[u32]| {
+        let mut files = unpack(&["a/f", "b/f", "c/f", "d/f"][..modes.len()]).unwrap();
+        for (directory, mode) in files.0.values_mut().step_by(2).zip(modes) {
+            directory.permissions = *mode;
+        }
+        session::shared_key("", &[("context".to_owned(), Arc::new(files))].into())
+    };
+    assert_eq!(key(&[]), key(&[0o755; 4]));
+    assert_eq!(key(&[0o775; 2]), key(&[0o775; 3]));
+    assert_ne!(key(&[0o755]), key(&[0o700]));
+    assert_ne!(key(&[0o755; 3]), key(&[0o755, 0o755, 0o700]));
+    assert_ne!(key(&[0o755, 0o755, 0o750]), key(&[0o755, 0o755, 0o700]));
+}
+
 fn step(digest: &str, seconds: &[u64], more: &[u8]) -> Vec<u8> {
     let mut step = bytes_field(field::STEP_DIGEST, digest.as_bytes());
     step.extend(bytes_field(field::STEP_NAME, digest.as_bytes()));
