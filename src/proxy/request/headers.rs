@@ -148,6 +148,7 @@ pub(super) fn prepare_response<B>(
     upgrade: bool,
 ) -> Result<(), Refusal> {
     let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let has_no_content = response.status() == StatusCode::NO_CONTENT;
     let headers = response.headers_mut();
     let protocols = if switches {
         let protocols = headers.get(UPGRADE).filter(|_| upgrade);
@@ -161,9 +162,32 @@ pub(super) fn prepare_response<B>(
         }
         headers.remove(CONTENT_LENGTH);
     }
+    // HTTP/2 clients reject a length on a 204 and a repeated one, which HTTP/1 clients tolerate.
+    if has_no_content {
+        headers.remove(CONTENT_LENGTH);
+    } else if let Some(length) = headers.get(CONTENT_LENGTH).cloned() {
+        headers.insert(CONTENT_LENGTH, length);
+    }
     remove(headers, is_hop_by_hop);
     if let Some(protocols) = protocols {
         set_upgrade(headers, protocols);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_has_only_a_length_that_http2_allows() {
+        for (status, lengths) in [(200, 1), (204, 0)] {
+            let builder = Response::builder().status(status);
+            let builder = builder.header(CONTENT_LENGTH, 2).header(CONTENT_LENGTH, 2);
+            let mut response = builder.body(()).unwrap();
+            assert!(prepare_response(&mut response, false).is_ok());
+            let found = response.headers().get_all(CONTENT_LENGTH);
+            assert_eq!(found.iter().count(), lengths);
+        }
+    }
 }
