@@ -15,6 +15,8 @@ use crate::reconcile;
 const STARTUP_GRACE: Nanos = Nanos::from_secs(45);
 /// How long a rollback keeps the services that the release has created, so that their logs can be read.
 const LOG_GRACE: Nanos = Nanos::from_secs(2);
+/// How long the successor of a task that has crashed must run to count as working.
+const RECOVERY: Nanos = Nanos::from_secs(60);
 
 /// Returns the step that ends a deployment or its rollback, or `None` while it goes on.
 pub fn finish_release(
@@ -180,6 +182,7 @@ impl Evaluation<'_> {
         message: String,
         stops_task: bool,
     ) -> ReleaseVerdict {
+        let is_forced = self.active.progress.always_rolls_back && !self.is_unrelated(it);
         ReleaseVerdict::Failed {
             failure: ReleaseFailure {
                 kind,
@@ -187,9 +190,37 @@ impl Evaluation<'_> {
                 task: it.task.map(|task| task.id),
             },
             message,
-            rolls_back: self.active.progress.always_rolls_back || self.rolls_back_by_default(it),
+            rolls_back: is_forced || self.rolls_back_by_default(it),
             stops_task,
         }
+    }
+
+    /// Returns whether the release's own changes work, and the failing service was broken before it began.
+    /// A rollback would repair nothing, and no change could be shipped until that service works again.
+    fn is_unrelated(&self, failed: &Convergence<'_>) -> bool {
+        let since = self.active.progress.since;
+        let tasks = self.state.tasks_of(failed.service.id);
+        let last_before = tasks
+            .filter(|task| failed.task.is_some_and(|it| it.slot == task.slot))
+            .filter(|task| task.meta.created_at < since)
+            .max_by_key(|task| task.meta.created_at);
+        let was_broken = last_before.is_some_and(|task| {
+            let needed = if task.restarts.streak > 0 {
+                RECOVERY
+            } else {
+                Nanos::ZERO
+            };
+            let had_failed = task.has_failed() && task.status.applied_at < since;
+            had_failed || task.running_since.is_none_or(|at| at + needed > since)
+        });
+        was_broken && self.do_changes_work()
+    }
+
+    fn do_changes_work(&self) -> bool {
+        let written = &self.active.progress.undo.services;
+        self.services
+            .iter()
+            .all(|it| !written.contains_key(it.service.name()) || it.is_converged())
     }
 
     /// A failed change is undone, unless there is nothing to return to or an `update_config` asks otherwise.
@@ -201,14 +232,7 @@ impl Evaluation<'_> {
         if self.changed().any(has_rolled_back) {
             return true;
         }
-        let is_written =
-            |it: &Convergence<'_>| progress.undo.services.contains_key(it.service.name());
-        if !self.has_fallback()
-            || self
-                .services
-                .iter()
-                .all(|it| !is_written(it) || it.is_converged())
-        {
+        if !self.has_fallback() || self.do_changes_work() {
             return false;
         }
         // A wrong value that stayed would reach every task that starts later.
