@@ -41,6 +41,7 @@ pub(crate) mod random;
 mod reads;
 mod refusal;
 mod registries;
+mod release_dependencies;
 mod release_transitions;
 mod releases;
 mod remote;

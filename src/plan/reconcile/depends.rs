@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::extension::dependency::{Condition, Dependency};
-use swarmr_spec::{Mode, Nanos, ServiceSpec, Timestamp, UpdatePolicy};
+use swarmr_spec::{Mode, Nanos, Timestamp, UpdatePolicy};
 use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::job::{Job, Outcome, completed_by_run};
 use swarmr_state::objects::release_progress::ActiveRelease;
@@ -23,13 +23,40 @@ const SAME_RELEASE_WITHIN: Nanos = Nanos::from_secs(10);
 /// considered.
 pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Option<Unmet> {
     let extension = reconciler.service.spec.swarmr.as_ref()?;
+    // The release that is being undone may be what keeps a dependency unhealthy.
+    let is_rollback = for_update
+        && changing_release(reconciler).is_some_and(|it| it.release.rollback_to.is_some())
+        && !reconciler.state.is_migration(reconciler.service);
     extension
         .depends_on
         .iter()
         .filter(|dependency| dependency.on_update || !for_update)
-        .find_map(|dependency| unmet_dependency(reconciler.state, dependency, for_update))
+        .filter_map(|dependency| unmet_dependency(reconciler.state, dependency, for_update))
+        .find(|it| {
+            !is_rollback
+                || it.condition == Condition::Completed
+                || it.standing == DependencyState::Updating
+        })
+        .or_else(|| update_before_migration(reconciler))
         .or_else(|| unfinished_migration(reconciler))
         .or_else(|| absent_for_rerun(reconciler))
+}
+
+/// A migration waits for the updates of its dependencies, whatever their conditions are. It would
+/// otherwise lose its database halfway.
+fn update_before_migration(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> {
+    if !is_migration_of_release(reconciler) {
+        return None;
+    }
+    let dependencies = &reconciler.service.spec.swarmr.as_ref()?.depends_on;
+    dependencies
+        .iter()
+        .filter_map(|dependency| unmet_dependency(reconciler.state, dependency, true))
+        .find(|it| it.standing == DependencyState::Updating)
+}
+
+fn is_migration_of_release(reconciler: &ServiceReconciler<'_>) -> bool {
+    changing_release(reconciler).is_some() && reconciler.state.is_migration(reconciler.service)
 }
 
 /// Returns the unfinished release that has changed the service.
@@ -105,9 +132,12 @@ fn absent_for_rerun(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> {
 }
 
 /// Returns whether the tasks of every run of a job wait for its dependencies, and not only the first.
-pub(crate) fn gate_every_run(spec: &ServiceSpec) -> bool {
+pub(crate) fn gate_every_run(reconciler: &ServiceReconciler<'_>) -> bool {
+    let spec = &reconciler.service.spec;
     let mut dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
-    spec.mode.is_job() && spec.schedule().is_none() && dependencies.any(|it| it.on_update)
+    spec.mode.is_job()
+        && spec.schedule().is_none()
+        && dependencies.any(|it| it.on_update || is_migration_of_release(reconciler))
 }
 
 /// Returns why an update that has not replaced a task yet will never get past its dependencies.

@@ -58,7 +58,7 @@ impl ServiceReconciler<'_> {
         let gate = Gate {
             dependencies: ordered::starts_in_turn(self, slot)
                 || (depends && !self.has_started())
-                || depends::gate_every_run(&self.service.spec),
+                || depends::gate_every_run(self),
             ..gate
         };
         let successor = Successor {
