@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bollard::auth::DockerCredentials;
-use bollard::models::NetworkConnectRequest;
+use bollard::models::{ContainerCreateBody, NetworkConnectRequest};
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, CreateImageOptionsBuilder, EventsOptionsBuilder,
     InspectContainerOptions, InspectContainerOptionsBuilder, ListContainersOptionsBuilder,
@@ -131,21 +131,17 @@ impl Runtime for Docker {
             let host_config = request.body.host_config.get_or_insert_default();
             logs::add_rotation(host_config.log_config.get_or_insert_default());
         }
-        let options = CreateContainerOptionsBuilder::default()
-            .name(&desired.name)
-            .build();
-        let created = client
-            .bollard
-            .create_container(Some(options), request.body)
-            .await
-            .map_err(|error| runtime_error(Call::CreateContainer, error))?;
+        let id = match create_from_tag(&client, desired, &request.body).await? {
+            Some(id) => id,
+            None => create_container(&client, &desired.name, request.body).await?,
+        };
         for (network, endpoint) in request.connect {
             let connect = NetworkConnectRequest {
-                container: created.id.clone(),
+                container: id.clone(),
                 endpoint_config: Some(endpoint),
             };
             if let Err(error) = client.bollard.connect_network(&network, connect).await {
-                discard(&client, &created.id).await;
+                discard(&client, &id).await;
                 return Err(match runtime_error(Call::CreateContainer, error) {
                     // A conflict here concerns the network, not the container's name.
                     RuntimeError::NameInUse(message) => RuntimeError::Refused(message),
@@ -153,7 +149,7 @@ impl Runtime for Docker {
                 });
             }
         }
-        Ok(created.id)
+        Ok(id)
     }
 
     async fn start(&self, container: &str) -> Result<(), RuntimeError> {
@@ -488,7 +484,54 @@ fn with_tag(image: &str) -> String {
     }
 }
 
-/// Removes a container that could not be connected to its networks, so that a retry recreates it.
+async fn create_container(
+    client: &Client,
+    name: &str,
+    body: ContainerCreateBody,
+) -> Result<String, RuntimeError> {
+    let options = CreateContainerOptionsBuilder::default().name(name).build();
+    let created = client.bollard.create_container(Some(options), body).await;
+    created
+        .map(|created| created.id)
+        .map_err(|error| runtime_error(Call::CreateContainer, error))
+}
+
+/// Creates a container from its image's tag, because the engine lists it with what it was created from.
+/// Returns `None` if there is no tag, or if another image has it.
+async fn create_from_tag(
+    client: &Client,
+    desired: &DesiredContainer,
+    body: &ContainerCreateBody,
+) -> Result<Option<String>, RuntimeError> {
+    let Some(tag) = &desired.image_tag else {
+        return Ok(None);
+    };
+    let pinned = Some(desired.spec.image.as_str());
+    // Even a container that never starts fills empty volumes with its image's files.
+    let tagged = client.bollard.inspect_image(tag).await;
+    if !tagged.is_ok_and(|image| image.id.as_deref() == pinned) {
+        return Ok(None);
+    }
+    let body = ContainerCreateBody {
+        image: Some(tag.clone()),
+        ..body.clone()
+    };
+    let id = match create_container(client, &desired.name, body).await {
+        Err(RuntimeError::NoSuchImage(_)) => return Ok(None),
+        created => created?,
+    };
+    let created = client
+        .bollard
+        .inspect_container(&id, None::<InspectContainerOptions>)
+        .await;
+    if created.is_ok_and(|container| container.image.as_deref() == pinned) {
+        return Ok(Some(id));
+    }
+    discard(client, &id).await;
+    Ok(None)
+}
+
+/// Removes a container that was not created as desired, so that it can be created again.
 async fn discard(client: &Client, container: &str) {
     let options = RemoveContainerOptionsBuilder::default()
         .v(true)
@@ -499,6 +542,6 @@ async fn discard(client: &Client, container: &str) {
         .remove_container(container, Some(options))
         .await
     {
-        tracing::warn!(%error, %container, "cannot remove a container that failed to connect to its networks");
+        tracing::warn!(%error, %container, "cannot remove a container that was not created as desired");
     }
 }

@@ -15,6 +15,9 @@ pub struct DesiredContainer {
     pub labels: Labels,
     /// The spec with templates expanded. Its labels are not used.
     pub spec: ContainerSpec,
+    /// If the spec's image is an ID, the tag that the engine should list the container with. The container
+    /// gets that ID even if the tag has moved.
+    pub image_tag: Option<String>,
     pub limits: Resources,
     pub reservations: Resources,
     pub swap: Swap,

@@ -133,6 +133,7 @@ pub(super) fn container(name: &str) -> DesiredContainer {
         domain_name: String::new(),
         stdin_once: false,
         completes: false,
+        image_tag: None,
         local_networks: Vec::new(),
     }
 }

@@ -27,6 +27,7 @@ fn desired(spec: Value) -> DesiredContainer {
         domain_name: String::new(),
         stdin_once: false,
         completes: false,
+        image_tag: None,
         local_networks: Vec::new(),
     }
 }

@@ -58,9 +58,9 @@ impl LocalImage {
 }
 
 /// Returns what a container is created from. Engines list it with that, so a name is better than the ID.
-/// The shared tag of a pinned build will not do, because another build may take it before the container exists.
+/// The tag of a pinned reference will not do, because another image may take it before the container exists.
 fn engine_name(view: &ImageView, reference: &str) -> String {
-    let name = if reference.contains('@') && view.build_names().next().is_some() {
+    let name = if reference.contains('@') {
         let repository = image::repository(reference);
         view.build_names()
             .find(|name| image::repository(name) == repository)

@@ -245,7 +245,7 @@ async fn the_copy_of_an_older_build_does_not_take_the_name() {
 }
 
 #[tokio::test]
-async fn a_pinned_build_never_runs_by_a_tag_that_can_move() {
+async fn a_pinned_image_never_runs_by_a_tag_that_can_move() {
     let nodes = nodes(1);
     let older = build_with_swarmr(&nodes[0], 2, NAME).await;
     let newer = build_with_swarmr(&nodes[0], 3, NAME).await;
@@ -255,5 +255,5 @@ async fn a_pinned_build_never_runs_by_a_tag_that_can_move() {
     }
     let loaded = nodes[0].engine.add(build(4), NAME);
     let obtained = nodes[0].obtain_image(&format!("{NAME}@{loaded}")).await;
-    assert_eq!(obtained.unwrap().name, Some(NAME.to_owned()));
+    assert_eq!(obtained.unwrap().name, Some(loaded.to_string()));
 }

@@ -86,6 +86,7 @@ impl EngineUnderTest {
             domain_name: String::new(),
             stdin_once: false,
             completes: false,
+            image_tag: None,
             local_networks: Vec::new(),
         };
         (task, want)

@@ -127,6 +127,7 @@ pub(super) fn base_container(
         domain_name: String::new(),
         stdin_once: false,
         completes: false,
+        image_tag: None,
         spec,
     })
 }

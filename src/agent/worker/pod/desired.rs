@@ -155,6 +155,7 @@ pub(super) fn desired_sandbox(
         domain_name: String::new(),
         stdin_once: false,
         completes: false,
+        image_tag: None,
     };
     if kind == Sandbox::Namespaces {
         desired.networking = main.networking;

@@ -2,7 +2,9 @@
 
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::{Phase, RuntimeError};
+use swarmr_spec::Digest;
 use swarmr_spec::extension::PullPolicy;
+use swarmr_spec::image::familiar;
 use swarmr_state::objects::node::NodeDescription;
 
 use super::blocked::Cause;
@@ -167,6 +169,9 @@ impl PodWorker {
             ]);
         }
         if let Some(image) = &record.image {
+            if image.parse::<Digest>().is_ok() && member.spec.image.contains('@') {
+                desired.image_tag = Some(familiar(&member.spec.image));
+            }
             desired.spec.image.clone_from(image);
         }
         let values = Values {
