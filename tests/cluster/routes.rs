@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
+use super::helpers::{WAIT_LIMIT, cluster, list, run, running, text};
 use super::refusal::{request, verify_all};
 
 fn service(name: &str, routes: Value) -> Value {
@@ -206,6 +206,36 @@ fn a_route_to_a_closed_port_fails_the_deployment_that_adds_it() -> Result<()> {
         "{output}"
     );
     Ok(())
+}
+
+#[test]
+fn a_label_that_routes_to_a_closed_port_fails_its_update() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let api = local[0].api();
+    let spec = json!({
+        "Name": "web",
+        "TaskTemplate": {"ContainerSpec": {"Image": "closed:1"}, "Networks": [{"Target": "back"}]},
+        "Swarmr": {"Update": {"ProgressDeadline": 2_000_000_000}},
+    });
+    run(&local[0], "network create --driver overlay back");
+    api.post("/services/create", &spec)?;
+    eventually("the task runs, and the label is added", WAIT_LIMIT, || {
+        ensure!(running(&api, "web")?.len() == 1);
+        let mut web = api.get("/services/web")?;
+        let path = format!("/services/web/update?version={}", web["Version"]["Index"]);
+        web["Spec"]["Swarmr"].take();
+        web["Spec"]["Labels"] = json!({"swarmr.route": "shop.test=81"});
+        api.post(&path, &web["Spec"])
+    })?;
+    eventually("the update is rolled back", WAIT_LIMIT, || {
+        let web = api.get("/services/web")?;
+        ensure!(
+            text(&web, "/UpdateStatus/Message").contains("port 81"),
+            "{web}"
+        );
+        ensure!(routes(&local[0])?.is_empty());
+        Ok(())
+    })
 }
 
 #[test]

@@ -161,6 +161,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     let mut warnings = resolve_forced_update(api, req, &service.spec, &mut change).await?;
     if let ServiceChange::Spec(spec) = &mut change {
         docker_stack::adjust_update(&req.headers, &service.spec, spec);
+        state.force_update_for_route_port(&service, spec);
     }
     let image = &spec_after(&service, &change)
         .task_template

@@ -82,6 +82,9 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
                     spec_warnings = warnings;
                     image_warnings =
                         resolve_forced_update(api, req, &service.spec, &mut change).await?;
+                    if let ServiceChange::Spec(spec) = &mut change {
+                        state.force_update_for_route_port(&service, spec);
+                    }
                     let missing = mounts::missing(api, spec_after(&service, &change));
                     let op = Op::UpdateService {
                         id: service.id,

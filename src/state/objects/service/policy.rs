@@ -36,6 +36,20 @@ impl State {
         }
     }
 
+    /// Makes `new` replace the service's tasks if it routes to a port on which they are not known to listen,
+    /// because only a starting task is checked for that. Returns whether it had to.
+    pub fn force_update_for_route_port(&self, service: &Service, new: &mut ServiceSpec) -> bool {
+        let old = &service.spec.task_template;
+        let is_needed = self.is_routed(new)
+            && new.adds_route_port(&service.spec)
+            && new.task_template.force_update == old.force_update
+            && new.task_template.container_spec == old.container_spec;
+        if is_needed {
+            new.task_template.force_update = old.force_update.wrapping_add(1);
+        }
+        is_needed
+    }
+
     /// Returns why updating `service` to `new` leaves it without a serving task for a while, if it
     /// does. A lack of capacity or quota, which also makes an update stop first, is not foreseen.
     pub fn update_downtime(&self, service: &Service, new: &ServiceSpec) -> Option<StopFirstCause> {

@@ -307,7 +307,6 @@ impl UpdateArgs {
         resolved: &Resolved,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(), Failure> {
-        let before = spec.clone();
         self.common.apply(spec)?;
         self.pod_removals.apply(spec)?;
         if let Some(image) = &self.image {
@@ -325,10 +324,6 @@ impl UpdateArgs {
         }
         self.lists.apply(spec, resolved);
         routes::merge(spec, &self.lists.route_rm, &self.lists.route_add)?;
-        // Only a starting task is checked for listening on the ports of its routes.
-        if !self.force && spec.adds_route_port(&before) {
-            spec.task_template.force_update += 1;
-        }
         let container = &mut spec.task_template.container_spec;
         self.lists
             .container

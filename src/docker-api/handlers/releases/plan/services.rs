@@ -116,10 +116,10 @@ impl Planner<'_> {
             name,
             &summarize_changes(&old, &new),
         );
-        // Only a starting task is checked for listening on the ports of its routes.
-        if !service.is_redeployed_by(&admitted) && admitted.adds_route_port(&service.spec) {
-            let template = &mut admitted.task_template;
-            template.force_update = template.force_update.wrapping_add(1);
+        if self
+            .state
+            .force_update_for_route_port(service, &mut admitted)
+        {
             self.preview.notes.push(format!(
                 "service {name} gets new tasks, which must listen on the new port of its route"
             ));
