@@ -338,6 +338,8 @@ fn ports_and_routes_are_checked_against_the_final_state() -> Result<()> {
     let holding = |image: &str, number: u16| {
         let mut service = quick(image);
         service["ports"] = json!([format!("{}:80", 8080 + number)]);
+        // With a reservation, an obsolete service is removed before a new one is created.
+        service["deploy"]["resources"] = json!({"reservations": {"memory": "16M"}});
         service["x-swarmr"] = json!({"routes": [format!("host{number}.test=80")]});
         service
     };
@@ -745,6 +747,49 @@ fn update_of_a_migration_waits_for_its_end() -> Result<()> {
     assert!(
         tasks.contains(&"completes-after-7:2 complete".to_owned()),
         "{tasks:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_renamed_service_with_a_port_stays_until_its_successor_works() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let file = |name: &str, image: &str| {
+        let mut service = quick(image);
+        service["ports"] = json!(["8080:80"]);
+        service["restart"] = json!("no");
+        json!({"services": {name: service}})
+    };
+    deploy(node, &file("old", "web:1"))?.ok()?;
+    let before = objects(node)?;
+    let failed = deploy(node, &file("new", "broken:1"))?;
+    assert!(
+        failed.stderr.contains("The stack was rolled back."),
+        "{failed}"
+    );
+    assert_eq!(objects(node)?, before);
+    Ok(())
+}
+
+#[test]
+fn a_renamed_authentication_service_must_listen() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let file = |login: &str, image: &str| {
+        let mut web = quick("web:1");
+        web["x-swarmr"] = json!({"routes": [format!("shop.test=80,forward-auth={login}:9091")]});
+        json!({"services": {"web": web, login: quick(image)}})
+    };
+    deploy(node, &file("old", "login:1"))?.ok()?;
+    let output = stack(
+        node,
+        "deploy --prune --timeout 4s",
+        &file("new", "closed:1"),
+    )?;
+    assert!(
+        !output.succeeded() && output.stderr.contains("9091"),
+        "{output}"
     );
     Ok(())
 }

@@ -379,6 +379,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 prefer_local: false,
                 wakes: false,
                 is_workload: false,
+                auth_ports: Vec::new(),
                 stack: None,
                 namespace: String::new(),
             });

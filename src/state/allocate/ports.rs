@@ -79,12 +79,25 @@ impl State {
             .flat_map(|(protocol, number)| self.service_index.publishers(*protocol, *number))
             .filter(|id| *id != service)
             .collect();
+        // A renamed service shares ports with its predecessor, which must not block changes to either.
+        let is_held = |desired: &PortConfig| {
+            self.service(service).is_some_and(|stored| {
+                stored.endpoint.ports.iter().any(|held| {
+                    held.publish_mode == desired.publish_mode
+                        && stored.spec.bindings(held) == spec.bindings(desired)
+                })
+            })
+        };
         for other in others.iter().filter_map(|id| self.services.get(id)) {
+            let is_same_stack = spec.stack().is_some() && spec.stack() == other.spec.stack();
             for port in &other.endpoint.ports {
                 let same = desired.get(&(port.protocol, port.published_port));
                 let conflict = same.into_iter().flatten().find_map(|desired| {
                     let meshed = desired.publish_mode == PublishMode::Ingress
                         || port.publish_mode == PublishMode::Ingress;
+                    if is_same_stack && is_held(desired) {
+                        return None;
+                    }
                     let theirs = meshed.then(|| other.spec.bindings(port))?;
                     let mut ours = spec.bindings(desired).into_iter();
                     ours.find(|ours| theirs.iter().any(|theirs| theirs.overlaps(ours)))

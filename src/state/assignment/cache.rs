@@ -15,6 +15,7 @@ use super::node_lists::NodeLists;
 use super::parts::{PublishedTable, TaskTables, set};
 use super::pods::PodContext;
 use super::policy_tables::PolicyCache;
+use super::route_handover::HeldAddresses;
 use super::routing_tables::RoutingTables;
 use super::selector_tables::SelectorCache;
 use super::shared_tables::{SharedTable, SharedTables};
@@ -37,7 +38,7 @@ pub struct AssignmentCache {
     lists: NodeLists,
     published: PublishedTable,
     routing: RoutingTables,
-    /// The services whose routes depend on more than [`Changes`] compares.
+    /// The services whose routes or published ports depend on more than [`Changes`] compares.
     routes_in_transition: BTreeSet<ServiceId>,
     /// The hosts whose certificate is in a secret that no route names any more.
     interim_hosts: BTreeSet<String>,
@@ -121,8 +122,10 @@ impl AssignmentCache {
                     .map(|(rival, _)| rival.id),
             );
         }
+        let mut held = HeldAddresses::default();
         for service in rerouted {
-            self.update_routes(state, service, &mut changes);
+            self.update_routes(state, service, &mut held, &mut changes);
+            self.update_ports(state, service);
         }
         for service in changes.services {
             self.update_service(&old, state, service);
@@ -241,13 +244,19 @@ impl AssignmentCache {
     }
 
     /// Adds the hosts and secrets that the service's routes used, or use now, to `changes`.
-    fn update_routes(&mut self, state: &State, id: ServiceId, changes: &mut Changes) {
+    fn update_routes(
+        &mut self,
+        state: &State,
+        id: ServiceId,
+        held: &mut HeldAddresses,
+        changes: &mut Changes,
+    ) {
         let service = state.service(id);
         if service.is_some_and(|service| state.has_routes_in_transition(service)) {
             self.routes_in_transition.insert(id);
         }
         let routed = service
-            .and_then(|service| state.routed_service(service))
+            .and_then(|service| state.routed_service(service, held))
             .map(Arc::new);
         for entry in routed.iter().chain(self.routing.services.get(&id)) {
             changes
@@ -260,12 +269,18 @@ impl AssignmentCache {
         set(&mut self.routing.services, id, routed);
     }
 
-    fn update_service(&mut self, old: &State, state: &State, id: ServiceId) {
+    fn update_ports(&mut self, state: &State, id: ServiceId) {
         let service = state.service(id);
+        if service.is_some_and(|service| state.has_contested_port(service)) {
+            self.routes_in_transition.insert(id);
+        }
         let ports = service.map(|it| state.published_ports_of(it));
         let ports = ports.filter(|it| !it.is_empty()).map(Arc::new);
         set(&mut self.published, id, ports);
+    }
 
+    fn update_service(&mut self, old: &State, state: &State, id: ServiceId) {
+        let service = state.service(id);
         let before = networks_of(old, id);
         let after = networks_of(state, id);
         for network in before.difference(&after) {

@@ -71,6 +71,7 @@ impl Changes {
             .chain(services.iter().flat_map(|id| new.tasks_of(*id)))
             .collect();
         services.extend(tasks.iter().map(|task| task.service));
+        services.extend(changed_auth_services(old, new));
         let (hosts, secrets) = changed_hosts_and_secrets(old, new);
         Self {
             services,
@@ -128,6 +129,16 @@ pub(crate) fn readdressed_services(old: &State, new: &State) -> BTreeSet<Service
         tasks.filter(|&(old, new)| placed(old) != placed(new) || new.is_some_and(is_relabelled));
     (services.filter_map(new_or_old).map(|it| it.id))
         .chain(tasks.filter_map(new_or_old).map(|it| it.service))
+        .collect()
+}
+
+/// Returns the authentication services that changed routes named or name.
+fn changed_auth_services(old: &State, new: &State) -> Vec<ServiceId> {
+    between(&old.route_index.routes, &new.route_index.routes)
+        .flat_map(|(old, new)| old.into_iter().chain(new))
+        .flat_map(|routes| routes.iter())
+        .filter_map(|route| new.service_named(&route.forward_auth.as_ref()?.service))
+        .map(|service| service.id)
         .collect()
 }
 

@@ -56,7 +56,7 @@ impl Assignment {
         })
     }
 
-    /// Returns the ports on which each authentication service is asked.
+    /// Returns the ports on which each authentication service is asked, or will be once it is ready.
     pub fn auth_ports(&self) -> BTreeMap<ServiceId, BTreeSet<u16>> {
         let mut ports: BTreeMap<ServiceId, BTreeSet<u16>> = BTreeMap::new();
         for auth in self
@@ -69,6 +69,11 @@ impl Assignment {
                 .entry(auth.service)
                 .or_default()
                 .insert(auth.route.port);
+        }
+        for service in self.networks.iter().flat_map(|network| &network.services) {
+            for port in &service.auth_ports {
+                ports.entry(service.service).or_default().insert(*port);
+            }
         }
         ports
     }

@@ -130,6 +130,7 @@ impl NetworkDelta {
                 ports: new.ports.clone(),
                 stack: new.stack.clone(),
                 namespace: new.namespace.clone(),
+                auth_ports: new.auth_ports.clone(),
                 endpoints: Vec::new(),
                 ..**new
             },

@@ -139,6 +139,9 @@ pub struct NetworkService {
     /// Whether its tasks are Kubernetes pods, which have no DNS names except through Services.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_workload: bool,
+    /// The ports on which the specs of routes ask it for authentication, even if those routes are not in effect yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub auth_ports: Vec<u16>,
 }
 
 /// A port of a service's tasks.
@@ -365,6 +368,7 @@ impl State {
             prefer_local: connections.is_some_and(|it| it.prefer_local),
             wakes: service.wakes(),
             is_workload: service.spec.is_workload(),
+            auth_ports: self.auth_ports_of(service),
             stack: service
                 .spec
                 .stack()

@@ -10,7 +10,7 @@ use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
 use crate::State;
-use crate::objects::service::Service;
+use crate::objects::service::{Rollout, Service};
 use crate::objects::task::Task;
 
 /// A port that is published on every node.
@@ -64,7 +64,7 @@ impl State {
         let serving: Vec<(&Arc<Task>, Ipv4Addr)> =
             serving.map(|(task, it)| (task, it.address)).collect();
         for port in &service.endpoint.ports {
-            if port.publish_mode == PublishMode::Ingress {
+            if port.publish_mode == PublishMode::Ingress && self.serves_port(service, port) {
                 let target_of = |task: &Task| target_port(service, port, task);
                 let serving = serving.iter().filter(|(task, _)| {
                     task.is_serving()
@@ -98,6 +98,43 @@ impl State {
             }
         }
         published
+    }
+
+    /// Returns whether a service shares a port with another, as during a rename. Both remain if the release
+    /// neither succeeds nor rolls back.
+    pub(super) fn has_contested_port(&self, service: &Service) -> bool {
+        let mut ports = service.endpoint.ports.iter();
+        ports.any(|port| !self.port_rivals(service, port).is_empty())
+    }
+
+    fn port_rivals(&self, service: &Service, port: &PortConfig) -> Vec<&Service> {
+        let overlaps = |rival: &Service, other: &PortConfig| {
+            let ours = service.spec.bindings(port);
+            let mut theirs = rival.spec.bindings(other).into_iter();
+            other.publish_mode == PublishMode::Ingress
+                && theirs.any(|theirs| ours.iter().any(|ours| ours.overlaps(&theirs)))
+        };
+        self.service_index
+            .publishers(port.protocol, port.published_port)
+            .filter(|id| *id != service.id && port.publish_mode == PublishMode::Ingress)
+            .filter_map(|id| self.service(id).map(Arc::as_ref))
+            .filter(|rival| {
+                rival
+                    .endpoint
+                    .ports
+                    .iter()
+                    .any(|other| overlaps(rival, other))
+            })
+            .collect()
+    }
+
+    fn serves_port(&self, service: &Service, port: &PortConfig) -> bool {
+        let precedence = |service: &Service| {
+            let is_rolling = service.rollout.as_ref().is_some_and(Rollout::is_unfinished);
+            self.precedence(service, !is_rolling)
+        };
+        let mut rivals = self.port_rivals(service, port).into_iter();
+        rivals.all(|rival| precedence(rival) < precedence(service))
     }
 
     /// Returns whether tasks of `spec` would not reply through `network` to a client outside it.

@@ -1,5 +1,6 @@
 //! Keeps the routes that a release takes from a service until their replacements can serve.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_spec::routing::{CertificateSource, ForwardAuth, HttpRoute};
@@ -8,6 +9,20 @@ use super::route_transition::is_protected;
 use super::routing::RoutedService;
 use crate::State;
 use crate::objects::service::{Previous, Rollout, Service};
+
+/// The addresses of each stack's held routes in one state, computed when a service first needs them.
+#[derive(Default)]
+pub(super) struct HeldAddresses(BTreeMap<String, BTreeSet<String>>);
+
+impl HeldAddresses {
+    fn of(&mut self, state: &State, stack: &str) -> &BTreeSet<String> {
+        self.0.entry(stack.to_owned()).or_insert_with(|| {
+            let services = state.stack_services(stack);
+            let held = services.flat_map(|service| state.held_routes(service));
+            held.map(|route| route.address()).collect()
+        })
+    }
+}
 
 impl State {
     /// Returns what a service was before the running release changed it.
@@ -57,6 +72,21 @@ impl State {
         held
     }
 
+    /// Returns the services that are not ready for the routes which a release moves to them from this one.
+    pub fn unready_route_successors(&self, service: &Service) -> Vec<&Service> {
+        let mut successors = Vec::new();
+        for held in self.held_routes(service) {
+            for (owner, route) in self.routes_for_host(&held.host) {
+                if takes_requests_of(route, &held)
+                    && let Some(successor) = self.service(owner.id)
+                {
+                    successors.push(&**successor);
+                }
+            }
+        }
+        successors
+    }
+
     /// Returns whether a namespace other than the service's has taken a host.
     fn is_foreign_host(&self, service: &Service, host: &str) -> bool {
         let namespace = self.namespace_of(service.name());
@@ -89,17 +119,18 @@ impl State {
         if successors.is_empty() {
             return is_routed && service.rollout.as_ref().is_some_and(Rollout::is_unfinished);
         }
-        // The proxies join only the networks of routed services.
+        // The proxies join only the networks that routes or published ports lead into.
         let network = self
             .before_release(service)
             .and_then(|before| self.route_network(&before.spec));
-        successors.iter().all(|(owner, _)| {
-            self.service(owner.id).is_some_and(|successor| {
-                successor.spec.stack() == service.spec.stack()
-                    && (is_routed || self.route_network(&successor.spec) == network)
-                    && !self.can_take_route(successor, old)
+        let is_reachable = is_routed || network.is_some_and(|network| self.is_meshed(network));
+        is_reachable
+            && successors.iter().all(|(owner, _)| {
+                self.service(owner.id).is_some_and(|successor| {
+                    successor.spec.stack() == service.spec.stack()
+                        && !self.can_take_route(successor, old)
+                })
             })
-        })
     }
 
     /// Returns whether a service has backends, none of which predates this route, or needs none.
@@ -123,17 +154,19 @@ impl State {
     }
 
     /// Adds the routes that the service holds, and removes those that others hold.
-    pub(super) fn apply_held_routes(&self, service: &Service, routed: &mut RoutedService) {
+    pub(super) fn apply_held_routes(
+        &self,
+        service: &Service,
+        routed: &mut RoutedService,
+        held_addresses: &mut HeldAddresses,
+    ) {
         let Some(stack) = service.spec.stack() else {
             return;
         };
-        for holder in self.stack_services(stack) {
-            for held in self.held_routes(holder) {
-                routed
-                    .routes
-                    .retain(|route| route.address() != held.address());
-            }
-        }
+        let addresses = held_addresses.of(self, stack);
+        routed
+            .routes
+            .retain(|route| !addresses.contains(&route.address()));
         for held in self.held_routes(service) {
             for backend in &mut routed.backends {
                 if !backend.targets.is_empty() {
@@ -170,7 +203,8 @@ impl State {
             .any(|host| self.interim_certificate(host).as_deref() == Some(secret))
     }
 
-    /// Keeps asking the former authentication service or port until the new one has a task.
+    /// Keeps asking the previous authentication service or port until the new one has a task. A renamed one
+    /// is asked for as long as it serves its own routes, on which users sign in.
     pub(super) fn keep_auth_service(&self, service: &Service, routes: &mut [HttpRoute]) {
         let Some(before) = self.before_release(service) else {
             return;
@@ -182,16 +216,22 @@ impl State {
                 })
             })
         };
+        let awaits_pruning = |auth: &ForwardAuth| {
+            self.service_named(&auth.service).is_some_and(|login| {
+                self.is_incumbent(login)
+                    && self.tasks_of(login.id).any(|task| self.is_backend(task))
+            })
+        };
         for old in before.spec.routes() {
-            if let Some(former) = &old.forward_auth
+            if let Some(previous) = &old.forward_auth
                 && let Some(route) = routes.iter_mut().find(|it| it.address() == old.address())
                 && let Some(auth) = &mut route.forward_auth
-                && (&auth.service, auth.port) != (&former.service, former.port)
+                && (&auth.service, auth.port) != (&previous.service, previous.port)
                 // The proxy removes only the listed headers from a client's request.
-                && (auth.headers == former.headers || self.serves_as_before(service, before))
-                && is_starting(auth)
+                && (auth.headers == previous.headers || self.serves_as_before(service, before))
+                && (is_starting(auth) || awaits_pruning(previous))
             {
-                auth.clone_from(former);
+                auth.clone_from(previous);
             }
         }
     }

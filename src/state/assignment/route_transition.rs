@@ -6,19 +6,20 @@ use std::collections::BTreeSet;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{ServiceId, Timestamp};
 
+use super::route_handover::HeldAddresses;
 use super::routing::{RouteBackend, RoutedService};
 use crate::State;
 use crate::allocate::routes::route_conflict;
 use crate::objects::release_progress::{ActiveRelease, StackObject};
 use crate::objects::service::{Rollout, Service};
 
-/// Decides which of two services serves a route that both have. Earlier fields count more.
+/// Decides which of two services serves a route or a published port that both have. Earlier fields count more.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Precedence {
+pub(super) struct Precedence {
     can_serve: bool,
     has_all_replicas: bool,
     /// A successor may listen and then crash, so it waits for the success of its release.
-    awaits_pruning: bool,
+    is_incumbent: bool,
     created_at: Timestamp,
     id: ServiceId,
 }
@@ -68,27 +69,34 @@ impl State {
     }
 
     fn route_precedence(&self, service: &Service, route: &HttpRoute) -> Precedence {
+        self.precedence(service, self.can_take_route(service, route))
+    }
+
+    /// `is_up_to_date` says whether the serving tasks were started for the route or port.
+    pub(super) fn precedence(&self, service: &Service, is_up_to_date: bool) -> Precedence {
         let tasks = self.tasks_of(service.id);
         let serving = tasks.filter(|task| self.is_serving(task)).count() as u64;
-        let release = service.spec.stack().and_then(|it| self.active_release(it));
-        let object = StackObject::Service(service.id);
         Precedence {
             can_serve: serving > 0 || service.wakes(),
-            has_all_replicas: serving >= service.spec.replicas().unwrap_or(1)
-                && self.can_take_route(service, route),
-            awaits_pruning: release.is_some_and(|it| it.progress.removals.contains(&object)),
+            has_all_replicas: serving >= service.spec.replicas().unwrap_or(1) && is_up_to_date,
+            is_incumbent: self.is_incumbent(service),
             created_at: service.meta.created_at,
             id: service.id,
         }
     }
 
-    pub(super) fn adapt_routes_to_tasks(&self, service: &Service, routed: &mut RoutedService) {
+    pub(super) fn adapt_routes_to_tasks(
+        &self,
+        service: &Service,
+        routed: &mut RoutedService,
+        held: &mut HeldAddresses,
+    ) {
         for (rival, route) in self.route_rivals(service) {
             if self.route_precedence(rival, route) > self.route_precedence(service, route) {
                 routed.routes.retain(|it| it.address() != route.address());
             }
         }
-        self.apply_held_routes(service, routed);
+        self.apply_held_routes(service, routed, held);
         self.keep_auth_service(service, &mut routed.routes);
         if let Some(release) = self.creating_release(service.id)
             && routed.backends.is_empty()
@@ -127,10 +135,11 @@ impl State {
 
     /// Returns whether a route in transition uses a secret, which its spec may no longer name.
     pub(super) fn transition_uses_secret(&self, name: &str) -> bool {
+        let mut held = HeldAddresses::default();
         self.routed_services()
             .chain(self.services_in_releases())
             .filter(|service| self.has_routes_in_transition(service))
-            .filter_map(|service| self.routed_service(service))
+            .filter_map(|service| self.routed_service(service, &mut held))
             .any(|routed| routed.option_secrets().any(|secret| secret == name))
     }
 
@@ -149,9 +158,11 @@ impl State {
 
     /// Returns whether a new route's requests can stay with the shorter path that had them before the release.
     fn can_defer_route(&self, route: &HttpRoute, release: ActiveRelease<'_>) -> bool {
-        let has_moved = (release.progress.undo.services.values().flatten())
-            .flat_map(|saved| saved.target.spec.routes())
-            .any(|old| old.address() == route.address());
+        let has_moved = || {
+            (release.progress.undo.services.values().flatten())
+                .flat_map(|saved| saved.target.spec.routes())
+                .any(|old| old.address() == route.address())
+        };
         let is_covered = self
             .routes_for_host(&route.host)
             .iter()
@@ -159,10 +170,10 @@ impl State {
                 is_below(route, other) && self.creating_release(owner.id).is_none()
             });
         is_covered
-            && !has_moved
             && !is_protected(route)
             && route.redirect_to.is_none()
             && route.backend_ca().is_none()
+            && !has_moved()
     }
 
     /// The new version may have a login of its own, which the old tasks lack.

@@ -11,6 +11,7 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::entry_point::AssignedEntryPoint;
 use super::request_share::{request_share, split};
+use super::route_handover::HeldAddresses;
 use super::selectors::AssignedSelector;
 use crate::objects::node::Node;
 use crate::objects::selector::SelectorService;
@@ -124,7 +125,7 @@ impl RoutedService {
 impl State {
     /// Returns a service's routes as they are sent to the nodes.
     pub fn routes_of(&self, service: &Service) -> Vec<AssignedRoute> {
-        let routed = self.routed_service(service);
+        let routed = self.routed_service(service, &mut HeldAddresses::default());
         routed.iter().flat_map(RoutedService::assigned).collect()
     }
 
@@ -133,10 +134,11 @@ impl State {
         let unrouted = self
             .services_in_releases()
             .filter(|service| self.route_index.routes_of(service.id).is_empty());
+        let mut held = HeldAddresses::default();
         let services = self
             .routed_services()
             .chain(unrouted)
-            .filter_map(|it| self.routed_service(it));
+            .filter_map(|it| self.routed_service(it, &mut held));
         let selectors = self.routed_selectors();
         let selectors =
             selectors.filter_map(|it| self.routed_members(it, &self.assigned_selector(it)?));
@@ -204,7 +206,11 @@ impl State {
         }
     }
 
-    pub(super) fn routed_service(&self, service: &Service) -> Option<RoutedService> {
+    pub(super) fn routed_service(
+        &self,
+        service: &Service,
+        held: &mut HeldAddresses,
+    ) -> Option<RoutedService> {
         let routes = self.route_index.routes_of(service.id);
         let network = if !routes.is_empty() {
             self.backend_network(service, self.route_network(&service.spec)?)
@@ -222,7 +228,7 @@ impl State {
             wakes: service.wakes(),
         };
         if self.has_routes_in_transition(service) {
-            self.adapt_routes_to_tasks(service, &mut routed);
+            self.adapt_routes_to_tasks(service, &mut routed, held);
         }
         Some(routed)
     }
@@ -299,10 +305,11 @@ impl State {
         new
     }
 
-    /// Returns the certificate that a host's first route asks for, if it exists.
+    /// Returns the certificate that a host's incumbent or first route asks for, if it exists.
     pub(super) fn assigned_certificate(&self, host: &str) -> Option<AssignedCertificate> {
-        let source = match self.routes_for_host(host).first() {
-            Some((_, first)) => first.certificate_source(),
+        let first = self.routes_for_host(host).first().map(|(_, route)| *route);
+        let source = match self.incumbent_route(host).or(first) {
+            Some(route) => route.certificate_source(),
             None => self
                 .services_in_releases()
                 .flat_map(|service| self.held_routes(service))

@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ConfigId, Nanos, SecretId, ServiceId, ServiceSpec, TaskId, Timestamp};
 
 use super::files::{Config, Secret};
 use super::registry_auth::RegistryAuths;
 use super::release::Release;
-use super::service::Previous;
+use super::service::{Previous, Service};
 use crate::State;
 
 /// The remaining work of a release that is deploying, or is being rolled back after its failure.
@@ -130,6 +131,16 @@ impl State {
             progress: release.progress.as_deref()?,
         })
     }
+
+    /// Returns whether a service keeps what it shares with a successor until the running release has ended:
+    /// the release is going to prune it, or is being rolled back to it.
+    pub(crate) fn is_incumbent(&self, service: &Service) -> bool {
+        let release = service.spec.stack().and_then(|it| self.active_release(it));
+        release.is_some_and(|release| {
+            let object = StackObject::Service(service.id);
+            release.progress.removals.contains(&object) != release.is_rolling_back()
+        })
+    }
 }
 
 /// Returns whether two services should not exist together, as after a rename: they have a published port or
@@ -137,22 +148,36 @@ impl State {
 pub fn are_exclusive(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let hosts =
         |spec: &ServiceSpec| -> BTreeSet<_> { spec.routes().iter().map(|it| it.host()).collect() };
-    !hosts(one).is_disjoint(&hosts(other)) || cannot_overlap(one, other)
+    !hosts(one).is_disjoint(&hosts(other))
+        || common_ports(one, other).next().is_some()
+        || cannot_overlap(one, other)
 }
 
-/// Like [`are_exclusive`], for the time in which one service takes over the routes of the other. They can
-/// then have a host in common, if they agree on its certificate.
+/// Returns each pair of the specs' ports that have the same fixed number.
+fn common_ports<'a>(
+    one: &'a ServiceSpec,
+    other: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a PortConfig, &'a PortConfig)> {
+    let fixed = one.ports().iter().filter(|port| port.published_port != 0);
+    fixed.flat_map(move |ours| {
+        let same = other.ports().iter().filter(move |theirs| {
+            (theirs.protocol, theirs.published_port) == (ours.protocol, ours.published_port)
+        });
+        same.map(move |theirs| (ours, theirs))
+    })
+}
+
+/// Returns whether both specs publish a port, and one of them binds it on its tasks' hosts. The routing mesh
+/// cannot hand that over.
+pub(crate) fn contend_for_host_port(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    common_ports(one, other).any(|(ours, theirs)| {
+        ours.publish_mode != PublishMode::Ingress || theirs.publish_mode != PublishMode::Ingress
+    })
+}
+
+/// Like [`are_exclusive`], for the time in which one service takes over from the other. They can then have
+/// hosts and ports of the routing mesh in common.
 pub fn cannot_overlap(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let ports = |spec: &ServiceSpec| -> BTreeSet<_> {
-        let fixed = spec.ports().iter().filter(|it| it.published_port != 0);
-        fixed.map(|it| (it.protocol, it.published_port)).collect()
-    };
-    let other_routes = other.routes();
-    let differ_in_tls = one.routes().iter().any(|route| {
-        other_routes.iter().any(|it| {
-            it.host() == route.host() && it.certificate_source() != route.certificate_source()
-        })
-    });
     let written = |spec: &ServiceSpec| -> BTreeSet<_> {
         let mounts = spec
             .mounts()
@@ -161,13 +186,10 @@ pub fn cannot_overlap(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     };
     // Routes take the proxy's ports, which a stack's own reverse proxy may have published.
     let replaces_proxy = |routed: &ServiceSpec, proxy: &ServiceSpec| {
-        routed.has_routes()
-            && ports(proxy)
-                .iter()
-                .any(|(_, port)| matches!(port, 80 | 443))
+        let mut ports = proxy.ports().iter();
+        routed.has_routes() && ports.any(|port| matches!(port.published_port, 80 | 443))
     };
-    !ports(one).is_disjoint(&ports(other))
-        || differ_in_tls
+    contend_for_host_port(one, other)
         || !written(one).is_disjoint(&written(other))
         || replaces_proxy(one, other)
         || replaces_proxy(other, one)

@@ -10,11 +10,11 @@ use swarmr_spec::service::{Protocol, PublishMode};
 use swarmr_spec::{NetworkId, ServiceId};
 
 use super::documents::Documents;
-use crate::State;
 use crate::objects::network::{Holder, Network};
 use crate::objects::service::Service;
 use crate::objects::task::{DesiredState, Slot, Task};
 use crate::objects::user::User;
+use crate::{Feature, State};
 
 /// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -361,9 +361,10 @@ fn address_on(task: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
 }
 
 /// Checks that no routing mesh port is published a second time at the same address, in either
-/// ingress or host mode.
+/// ingress or host mode. Only a renamed service may repeat the mesh ports of its predecessor.
 fn ports(state: &State, found: &mut Violations) {
-    let mut taken: BTreeMap<(Protocol, u16), Vec<(PortBinding, bool)>> = BTreeMap::new();
+    type Publisher<'a> = (PortBinding, bool, &'a Service);
+    let mut taken: BTreeMap<(Protocol, u16), Vec<Publisher<'_>>> = BTreeMap::new();
     for service in state.services.values() {
         for port in &service.endpoint.ports {
             let meshed = port.publish_mode == PublishMode::Ingress;
@@ -377,13 +378,19 @@ fn ports(state: &State, found: &mut Violations) {
             let others = taken.entry((port.protocol, port.published_port));
             let others = others.or_default();
             for binding in service.spec.bindings(port) {
-                let clashes = |(other, other_meshed): &(PortBinding, bool)| {
-                    (meshed || *other_meshed) && other.overlaps(&binding)
+                let clashes = |(other, other_meshed, owner): &Publisher<'_>| {
+                    let is_handed_over = meshed
+                        && *other_meshed
+                        && state.supports(Feature::AtomicReleases)
+                        && owner.id != service.id
+                        && owner.spec.stack().is_some()
+                        && owner.spec.stack() == service.spec.stack();
+                    (meshed || *other_meshed) && other.overlaps(&binding) && !is_handed_over
                 };
                 found.require(!others.iter().any(clashes), object, || {
                     format!("published port {binding} is not allocated to it")
                 });
-                others.push((binding, meshed));
+                others.push((binding, meshed, &**service));
             }
         }
     }

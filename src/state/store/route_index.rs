@@ -126,13 +126,32 @@ impl State {
 
     /// Returns whether a route of its own namespace names a service for forward authentication.
     pub(crate) fn authenticates_routes(&self, name: &str) -> bool {
-        let users = &self.route_index.auth_users;
-        !users.is_empty()
-            && users
-                .range((name.to_owned(), FIRST_SERVICE)..)
-                .take_while(|it| it.0 == name)
-                .filter_map(|it| self.route_owner(it.1))
-                .any(|owner| self.namespace_of(owner.name) == self.namespace_of(name))
+        !self.route_index.auth_users.is_empty() && self.auth_users(name).next().is_some()
+    }
+
+    /// Returns the ports on which the routes of its own namespace ask a service for authentication.
+    pub(crate) fn auth_ports_of(&self, service: &Service) -> Vec<u16> {
+        let name = service.name();
+        if self.route_index.auth_users.is_empty() || service.spec.is_workload() {
+            return Vec::new();
+        }
+        let ports: BTreeSet<u16> = self
+            .auth_users(name)
+            .flat_map(|owner| self.route_index.routes_of(owner.id))
+            .filter_map(|route| route.forward_auth.as_ref())
+            .filter(|auth| auth.service == name)
+            .map(|auth| auth.port)
+            .collect();
+        ports.into_iter().collect()
+    }
+
+    fn auth_users<'a>(&'a self, name: &'a str) -> impl Iterator<Item = RouteOwner<'a>> {
+        self.route_index
+            .auth_users
+            .range((name.to_owned(), FIRST_SERVICE)..)
+            .take_while(move |it| it.0 == name)
+            .filter_map(move |it| self.route_owner(it.1))
+            .filter(move |owner| self.namespace_of(owner.name) == self.namespace_of(name))
     }
 
     /// Returns the name of each authentication service with each service whose routes it protects.
@@ -212,12 +231,34 @@ impl State {
         ids.filter_map(|id| self.routed_selector(id)).collect()
     }
 
-    /// Returns the hosts that need a certificate, each with its source. If routes disagree, the first
-    /// one decides.
+    /// Returns the route whose certificate a host keeps until the running release has ended.
+    pub(crate) fn incumbent_route(&self, host: &str) -> Option<&HttpRoute> {
+        let mut routes = self.routes_for_host(host).into_iter();
+        let found = routes.find(|(owner, _)| {
+            self.service(owner.id)
+                .is_some_and(|service| self.is_incumbent(service))
+        });
+        found.map(|(_, route)| route)
+    }
+
+    /// Returns the hosts that need a certificate, each with its source. If routes disagree outside of a
+    /// release, the first one decides.
     pub fn certificate_hosts(&self) -> BTreeMap<String, CertificateSource> {
-        let mut first = BTreeMap::new();
+        let mut first: BTreeMap<&String, &HttpRoute> = BTreeMap::new();
         for route in self.route_index.routes.values().flat_map(|it| it.iter()) {
-            first.entry(&route.host).or_insert(route);
+            let chosen = first.entry(&route.host).or_insert(route);
+            if chosen.tls != route.tls
+                && let Some(incumbent) = self.incumbent_route(&route.host)
+            {
+                // A host stores one issued certificate. Unless the incumbent needs it, its successor's is
+                // ordered ahead of time.
+                let issued = [incumbent, *chosen, route].into_iter().find(|route| {
+                    route
+                        .certificate_source()
+                        .is_some_and(|source| source.is_issued())
+                });
+                *chosen = issued.unwrap_or(incumbent);
+            }
         }
         let routes = first.into_values();
         routes

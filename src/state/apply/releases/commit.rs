@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec, Timestamp};
 
@@ -15,7 +14,9 @@ use crate::encoding::codec;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::release::Release;
-use crate::objects::release_progress::{ReleaseProgress, SavedService, StackObject, UndoLog};
+use crate::objects::release_progress::{
+    ReleaseProgress, SavedService, StackObject, UndoLog, contend_for_host_port,
+};
 use crate::objects::selector::route_id;
 use crate::objects::service::{Previous, Service};
 
@@ -91,10 +92,10 @@ impl State {
         let written: BTreeSet<ServiceId> = commit.written_services().map(|(id, _)| id).collect();
         for effect in &commit.effects {
             check(effect, &next)?;
-            let predecessors = next.free_obsolete_routes(effect, &commit.removals);
+            let predecessors = next.free_obsolete_claims(effect, &commit.removals);
             next.apply_release_effect(index, at, effect.clone(), &written, commit.is_rotation)?;
             for id in predecessors {
-                next.index_routes(id);
+                next.index_service(id, None);
             }
         }
         next.releases.extend(history.map(|it| (stack.clone(), it)));
@@ -256,22 +257,42 @@ impl State {
         }
     }
 
-    /// Lets an operation repeat the routes of services that stay only until the release has succeeded.
-    /// Returns those services, which must be indexed again after it.
-    fn free_obsolete_routes(&mut self, effect: &Op, removals: &[StackObject]) -> Vec<ServiceId> {
+    /// Lets an operation repeat the routes and mesh ports of services that stay only until the release has
+    /// succeeded, and change the certificates of their hosts. Returns those services, which must be indexed
+    /// again after it.
+    fn free_obsolete_claims(&mut self, effect: &Op, removals: &[StackObject]) -> Vec<ServiceId> {
         let Some((_, spec)) = effect.written_service() else {
             return Vec::new();
         };
-        let taken: BTreeSet<String> = spec.routes().iter().map(HttpRoute::address).collect();
+        let taken_routes = self.effective_routes(spec);
         let mut predecessors = Vec::new();
         for object in removals {
-            if let StackObject::Service(id) = object {
-                let mut kept = self.route_index.routes_of(*id).to_vec();
-                kept.retain(|route| !taken.contains(&route.address()));
-                if kept != self.route_index.routes_of(*id) {
-                    self.unindex_routes_except(*id, &kept);
-                    predecessors.push(*id);
-                }
+            let StackObject::Service(id) = *object else {
+                continue;
+            };
+            let Some(old) = self.service(id).map(|service| service.spec.clone()) else {
+                continue;
+            };
+            let mut routes = self.route_index.routes_of(id).to_vec();
+            routes.retain(|route| {
+                let mut same_host = taken_routes.iter().filter(|new| new.host == route.host);
+                same_host.all(|new| {
+                    new.address() != route.address()
+                        && new.certificate_source() == route.certificate_source()
+                })
+            });
+            let mut ports = old.ports().to_vec();
+            if old.stack() == spec.stack() && !contend_for_host_port(&old, spec) {
+                ports.retain(|port| {
+                    let key = (port.protocol, port.published_port);
+                    let mut taken = spec.ports().iter();
+                    taken.all(|new| (new.protocol, new.published_port) != key)
+                });
+            }
+            if routes != self.route_index.routes_of(id) || ports != old.ports() {
+                self.unindex_routes_except(id, &routes);
+                self.unindex_ports_except(id, &ports);
+                predecessors.push(id);
             }
         }
         predecessors

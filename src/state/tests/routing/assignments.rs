@@ -1,14 +1,19 @@
 //! The routing that nodes receive.
 
+use std::sync::Arc;
+
 use swarmr_spec::extension::StepUnit;
+use swarmr_spec::service::STACK_LABEL;
 
 use super::super::assignment_deltas::Sessions;
 use super::super::files::{create as create_secret, renew, secret};
 use super::super::rules::create_network;
 use super::*;
 use crate::assignment::changes::Changes;
-use crate::command::{Change, ServiceAction};
+use crate::command::{Change, ReleaseCommit, ReleaseStep, ReleaseVerdict, ServiceAction};
 use crate::objects::node::NodeState;
+use crate::objects::release::ReleaseOrigin;
+use crate::objects::release_progress::{ReleaseFailure, ReleaseFailureKind, StackObject};
 use crate::objects::service::{Hold, Rollout};
 use crate::objects::task::TaskState;
 
@@ -275,4 +280,135 @@ fn tasks_get_requests_only_in_the_form_of_their_own_route() {
         let backends = after.routes[0].backends.iter();
         assert!(backends.map(|backend| backend.task).eq([task(2)]));
     }
+}
+
+fn in_stack(name: &str, routes: &[&str]) -> ServiceSpec {
+    let mut spec = routed(&format!("shop_{name}"), routes);
+    spec.labels
+        .insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    spec
+}
+
+/// Begins a release that replaces service 2 with service 1, and has further effects.
+fn begin_rename(log: &mut Log, successor: ServiceSpec, mut effects: Vec<Op>) {
+    effects.push(Op::CreateService {
+        id: service(1),
+        spec: Box::new(successor),
+        login: None,
+    });
+    let commit = ReleaseCommit {
+        stack: "shop".to_owned(),
+        author: "ci".to_owned(),
+        origin: ReleaseOrigin::Deploy(Arc::default()),
+        seen: log.state.index(),
+        effects,
+        removals: vec![StackObject::Service(service(2))],
+        skips_migrations: false,
+        always_rolls_back: false,
+        timeout: None,
+        is_rotation: false,
+    };
+    accepted(log.apply(ReleaseStep::Commit(commit).into()));
+}
+
+fn finish_release(log: &mut Log, verdict: ReleaseVerdict) {
+    let step = ReleaseStep::Finish {
+        stack: "shop".to_owned(),
+        index: log.state.active_release("shop").unwrap().progress.index,
+        verdict,
+    };
+    accepted(log.apply(step.into()));
+}
+
+#[test]
+fn a_renamed_service_keeps_its_port_and_certificate_until_its_release_succeeds() {
+    let web = |name: &str| {
+        let spec = in_stack(name, &[&format!("a.test=80,tls=secret:{name}")]);
+        publishing(spec, 8080, PublishMode::Ingress)
+    };
+    let assert_served_by = |cluster: &mut CheckedCluster, name: &str| {
+        cluster.sessions.sync(&cluster.log.state);
+        let expected = [format!("shop_{name}")];
+        let ports = cluster.log.state.published_ports();
+        assert_eq!(
+            Vec::from_iter(ports.into_iter().map(|port| port.service_name)),
+            expected
+        );
+        let routing = routing(&cluster.log, 1);
+        assert_eq!(certificates(&routing), [format!("a.test {name}")]);
+        let routes = routing.routes.into_iter();
+        assert_eq!(
+            Vec::from_iter(routes.map(|route| route.service_name)),
+            expected
+        );
+    };
+    let rollback = ReleaseVerdict::Failed {
+        failure: ReleaseFailure {
+            kind: ReleaseFailureKind::CrashLoop,
+            service: "shop_new".to_owned(),
+            task: None,
+        },
+        message: String::new(),
+        rolls_back: true,
+        stops_task: false,
+    };
+    for (verdict, winner) in [(ReleaseVerdict::Converged, "new"), (rollback, "old")] {
+        let mut cluster = CheckedCluster::new();
+        create_secret(&mut cluster.log, 1, "old", "old");
+        create_secret(&mut cluster.log, 2, "new", "new");
+        accepted(cluster.log.create(2, web("old")));
+        cluster.log.running(1, 2, 1);
+        begin_rename(&mut cluster.log, web("new"), Vec::new());
+        assert_served_by(&mut cluster, "old");
+        cluster.log.running(2, 1, 1);
+        assert_served_by(&mut cluster, "old");
+
+        let mut labelled = web("new");
+        labelled.labels.insert("team".to_owned(), "web".to_owned());
+        accepted(update_spec(&mut cluster.log, 1, labelled));
+        let third = publishing(in_stack("third", &[]), 8080, PublishMode::Ingress);
+        refused(cluster.log.create(3, third), "8080");
+
+        finish_release(&mut cluster.log, verdict);
+        assert_served_by(&mut cluster, winner);
+    }
+}
+
+#[test]
+fn a_renamed_authentication_service_is_asked_until_its_release_succeeds() {
+    let guarded = |login: &str| {
+        let route = format!("a.test=80,forward-auth=shop_{login}:9091");
+        in_stack("web", &[&route])
+    };
+    let asked = |routing: AssignedRouting| {
+        let mut routes = routing.routes.into_iter();
+        routes
+            .find_map(|assigned| assigned.route.forward_auth)
+            .unwrap()
+            .service
+    };
+    let mut cluster = CheckedCluster::new();
+    cluster.after(|log| {
+        accepted(log.create(2, in_stack("old", &["login.test=80"])));
+        accepted(log.create(3, guarded("old")));
+        log.running(1, 2, 1);
+        log.running(2, 3, 1);
+    });
+    cluster.after(|log| {
+        let update = Op::UpdateService {
+            id: service(3),
+            version: log.version_of(3),
+            change: Box::new(ServiceChange::Spec(guarded("new"))),
+            login: None,
+        };
+        begin_rename(log, in_stack("new", &["login.test=80"]), vec![update]);
+    });
+    let state = &cluster.log.state;
+    let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
+    let ports = assignment.unwrap().auth_ports();
+    assert_eq!(ports.get(&service(1)), Some(&BTreeSet::from([9091])));
+
+    assert_eq!(asked(cluster.after(|log| log.running(3, 1, 1))), "shop_old");
+    let finished = cluster.after(|log| finish_release(log, ReleaseVerdict::Converged));
+    assert_eq!(asked(finished), "shop_new");
 }

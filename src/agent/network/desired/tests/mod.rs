@@ -55,6 +55,7 @@ fn service(name: &str, virtual_address: Option<Ipv4Addr>) -> NetworkService {
         prefer_local: false,
         wakes: false,
         is_workload: false,
+        auth_ports: Vec::new(),
         stack: None,
         namespace: String::new(),
     }
