@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::helpers::{WAIT_LIMIT, cluster, image, run, running, tasks};
+use super::helpers::{WAIT_LIMIT, cluster, image, list, run, running, tasks};
 
 fn deploy(node: &LocalNode, flags: &str, services: &Value) -> Result<()> {
     let path = node.state_dir().with_file_name("compose.yml");
@@ -136,4 +136,46 @@ fn extended_a_scheduled_run_awaits_the_migration_of_its_release() -> Result<()> 
     let runs = tasks(&node.api(), "shop_report")?;
     assert!(runs.iter().all(|task| image(task) == "once:1"), "{runs:?}");
     Ok(())
+}
+
+fn routed(image: &str, routes: &[&str]) -> Value {
+    let mut service = service(image, None);
+    service["x-swarmr"] = json!({"routes": routes});
+    service
+}
+
+#[test]
+fn an_update_waits_for_the_service_that_takes_over_its_route() -> Result<()> {
+    for depends_on in [json!([]), json!(["app"])] {
+        let local = cluster(1, 1)?;
+        let node = &local[0];
+        let before = json!({"app": routed("app:1", &["shop.test=80"])});
+        deploy(node, "--timeout 60s", &before)?;
+        let mut front = routed("listens-after-3:1", &["shop.test=80"]);
+        front["depends_on"] = depends_on;
+        let after = json!({"app": service("app:2", None), "front": front});
+        deploy(node, "--detach", &after)?;
+        let mut problems = Vec::new();
+        eventually("the release has succeeded", WAIT_LIMIT, || {
+            for route in list(&node.api(), "/swarmr/v1/routes")? {
+                problems.extend(route["Problems"].as_array().into_iter().flatten().cloned());
+            }
+            let history = run(node, "stack history --format {{.Status}} shop");
+            ensure!(history == "succeeded\nsucceeded", "{history}");
+            Ok(())
+        })?;
+        assert!(problems.is_empty(), "{problems:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn updates_that_swap_routes_do_not_wait_for_each_other() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let before =
+        json!({"a": routed("a:1", &["one.test=80"]), "b": routed("b:1", &["two.test=80"])});
+    deploy(node, "--timeout 60s", &before)?;
+    let after = json!({"a": routed("a:2", &["two.test=80"]), "b": routed("b:2", &["one.test=80"])});
+    deploy(node, "--timeout 25s", &after)
 }

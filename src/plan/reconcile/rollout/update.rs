@@ -14,7 +14,7 @@ use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 
 use super::flight::{self, InFlightSlots, Progress};
 use super::strategy::{Pacer, Strategy};
-use super::{drain, probation, steps};
+use super::{drain, moved_routes, probation, steps};
 use crate::nodes::admission::Admission;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
@@ -113,7 +113,11 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         .rollout
         .as_ref()
         .is_some_and(|it| it.state == RolloutState::Updating);
-    let unmet = depends::unmet(reconciler, true).filter(|_| is_updating && !dirty.is_empty());
+    let unmet = if is_updating && !dirty.is_empty() {
+        depends::unmet(reconciler, true).or_else(|| moved_routes::unmet(reconciler))
+    } else {
+        None
+    };
     show_dependency(reconciler, unmet.as_ref());
     match unmet {
         Some(unmet) => waits.push(Wait::Dependency(unmet)),
