@@ -160,10 +160,19 @@ impl VolumeRepository {
         let base = record.base_backup()?;
         // A restored state does not know of the run that stored it.
         let reader = self.reader(state);
-        let mut positions = self.backups.iter().filter_map(|it| it.position.as_ref());
-        if positions.any(|it| {
-            Some(&it.timeline) == reader.as_ref() && it.epoch >= record.oldest_valid_epoch
-        }) {
+        let is_since_restore = |backup: &StoredBackup| {
+            let Some((position, reader)) = backup.position.as_ref().zip(reader.as_ref()) else {
+                return false;
+            };
+            if position.timeline == *reader {
+                return position.epoch >= record.oldest_valid_epoch;
+            }
+            // An earlier timeline shares only the start of the log, so its epoch must be a known one.
+            reader.follows(&position.timeline)
+                && backup.is_restored
+                && (record.oldest_valid_epoch..=record.epoch).contains(&position.epoch)
+        };
+        if self.backups.iter().any(is_since_restore) {
             return None;
         }
         eligible.iter().find(|it| it.id == base.id).cloned()
