@@ -252,6 +252,36 @@ fn a_holder_without_the_image_is_reported_and_refused() {
 }
 
 #[test]
+fn a_holder_without_the_source_of_a_bind_mount_is_reported_and_refused() {
+    let settings = tempfile::tempdir().unwrap();
+    let path = settings.path().display().to_string();
+    let local = replicated_database(&format!("--mount type=bind,src={path},dst=/conf,ro db:1"));
+    settings.close().unwrap();
+    run(&local[0], "volume sync --detach rows");
+    let problem = format!("node n1 cannot mount {path}");
+    wait_for_output(&local[0], "status", &problem);
+    lose(&local, Loss::Removed);
+    let refusal = stderr(&local[0], "volume failover rows --yes", 4);
+    assert!(refusal.contains(&problem), "{refusal}");
+}
+
+#[test]
+fn a_restored_cluster_finds_the_first_backup_since_a_volume_was_restored() {
+    let local = database();
+    let manager = &local[0];
+    let _offsite = back_up(&local);
+    run(manager, "volume restore rows --from offsite --stop --force");
+    let state = ClusterBackup::create(manager);
+    fs::write(directory(&local[1]).join("row"), "newer").unwrap();
+    run(manager, "backup run rows");
+    local[1].kill().unwrap();
+    state.restore(manager);
+    run(manager, "node rm --force n2");
+    run(manager, "volume restore --lost");
+    wait_for_row(&local, Some("newer"));
+}
+
+#[test]
 fn a_volume_fails_over_if_its_node_dies_during_a_restore() {
     let local = replicated_database("--stop-grace-period 1h db-stubborn:1");
     let manager = &local[0];

@@ -280,6 +280,7 @@ fn assigned() -> AssignedProtection {
             sync_request: 8,
             recorded_snapshot: Some(SNAPSHOT_AT),
             images: Vec::new(),
+            host_paths: [].into(),
         }],
         replicas: vec![AssignedReplica {
             volume: volume(),
@@ -380,5 +381,10 @@ fn protection_formats_are_compatible_with_releases() {
         ..Replica::default()
     };
     check_sample(&mut group, "failing-replica", &failing);
+    let with_paths = AssignedReplication {
+        host_paths: ["/srv".to_owned()].into(),
+        ..assigned().replications.remove(0)
+    };
+    check_sample(&mut group, "replication-with-host-paths", &with_paths);
     group.finish();
 }

@@ -49,8 +49,8 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Plans the holders of the group of `first`. Describes a shortage of nodes, or an image that a
-    /// holder lacks.
+    /// Plans the holders of the group of `first`. Describes a shortage of nodes, or an image or a
+    /// host path that a holder lacks.
     pub(super) fn choose(
         &mut self,
         first: &VolumeProtection,
@@ -86,7 +86,7 @@ impl<'a> Chooser<'a> {
         let found = holders.active.len();
         if found == copies {
             let mut active = holders.active.iter();
-            return active.find_map(|node| state.missing_image(&first.name, *node));
+            return active.find_map(|node| state.missing_prerequisite(&first.name, *node));
         }
 
         let shortage = match found {

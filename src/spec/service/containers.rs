@@ -10,6 +10,7 @@ use crate::extension::{
     ValueRef, VariableValue,
 };
 use crate::file::FileReference;
+use crate::mount_options::MountOption;
 
 /// The paths of a container's parts in a service spec, for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,6 +137,16 @@ impl ServiceSpec {
     /// Returns the mounts of all containers.
     pub fn mounts(&self) -> impl Iterator<Item = &Mount> + Clone {
         self.container_specs().flat_map(|it| &it.mounts)
+    }
+
+    /// Returns the bind mounts whose source must exist, because the engine does not create it.
+    /// Templated sources are left out, because they differ for each task.
+    pub fn required_binds(&self) -> impl Iterator<Item = &Mount> {
+        self.mounts().filter(|mount| {
+            mount.is_bind()
+                && !mount.is_enabled(MountOption::CreateMountpoint)
+                && !mount.source.contains("{{")
+        })
     }
 
     /// Returns the secrets and configs that any container mounts by ID.

@@ -74,6 +74,7 @@ fn replication(source: NodeId, target: NodeId) -> AssignedReplication {
         sync_request: 0,
         recorded_snapshot: None,
         images: Vec::new(),
+        host_paths: [].into(),
     }
 }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::{FutureExt as _, StreamExt as _};
 use swarmr_control::status::name;
 use swarmr_spec::container::Mount;
-use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::{Constraint, ServiceSpec};
 use swarmr_state::Node;
 use tokio::time::timeout;
@@ -107,12 +106,7 @@ async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> 
 
 /// Returns the bind mount sources that the engine does not create.
 fn sources(spec: &ServiceSpec) -> Vec<String> {
-    let binds = spec.mounts().filter(|mount| {
-        // A templated path differs for each task.
-        mount.kind.as_deref() == Some("bind")
-            && !mount.is_enabled(MountOption::CreateMountpoint)
-            && !mount.source.contains("{{")
-    });
+    let binds = spec.required_binds();
     let mut sources: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
     sources.sort_unstable();
     sources.dedup();

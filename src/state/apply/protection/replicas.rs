@@ -151,7 +151,7 @@ impl State {
     fn track_holder_failure(&mut self, at: Timestamp, name: &str, node: NodeId, is_at_fault: bool) {
         // A holder cannot tell a failed source from a failure of its own network.
         let is_failing = self.is_volume_available(name)
-            && (is_at_fault || self.missing_image(name, node).is_some());
+            && (is_at_fault || self.missing_prerequisite(name, node).is_some());
         self.edit_protection(name, |record| {
             let Some(replica) = record.replicas.get_mut(&node) else {
                 return;

@@ -116,8 +116,8 @@ impl State {
             ));
         }
         Some(match self.failover_plan(name, None, true) {
-            Ok(plan) if self.missing_image(name, plan.to).is_some() => format!(
-                "load the missing image on node {} and switch to its replica with `{command} --force`",
+            Ok(plan) if self.missing_prerequisite(name, plan.to).is_some() => format!(
+                "provide the missing image or host path on node {} and switch to its replica with `{command} --force`",
                 self.volume_host(name, plan.to)
             ),
             Ok(_) => format!(

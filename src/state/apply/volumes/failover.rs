@@ -37,7 +37,7 @@ impl State {
         self.check_failover_source(volume, from, force)?;
         let mut first_refusal = None;
         let mut holders = node.map_or_else(|| record.holders(), |node| vec![node]);
-        holders.sort_by_key(|holder| self.missing_image(volume, *holder).is_some());
+        holders.sort_by_key(|holder| self.missing_prerequisite(volume, *holder).is_some());
         for to in holders {
             match self.failover_to(record, from, to, force) {
                 Ok(plan) => return Ok(plan),
@@ -128,9 +128,8 @@ impl State {
             }
         }
         self.check_can_take(volume, &volumes, target)?;
-        if !force && let Some(problem) = self.missing_image(volume, to) {
-            let problem =
-                format!("{problem}. Provide the image, or add --force to fail over without it");
+        if !force && let Some(problem) = self.missing_prerequisite(volume, to) {
+            let problem = format!("{problem}. Provide it, or add --force to fail over without it");
             return Err(volume_error(volume, problem));
         }
         let mut names = volumes.iter();

@@ -45,6 +45,9 @@ pub struct AssignedReplication {
     /// The images that the target needs after a failover. Only the target gets them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub images: Vec<AssignedImage>,
+    /// The sources of bind mounts that the target needs after a failover. Only the target gets them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_paths: BTreeSet<String>,
 }
 
 /// A replica that a node keeps.
@@ -231,6 +234,18 @@ impl State {
             let snapshots = self
                 .group_members(name)
                 .filter_map(|it| it.snapshot_on(target));
+            let followers = if node == target {
+                self.follower_specs(record.group().iter(), index)
+            } else {
+                Vec::new()
+            };
+            // The agent redirects the engine's socket, so that path need not exist.
+            let host_paths = followers
+                .iter()
+                .flat_map(|(_, spec)| spec.required_binds())
+                .filter(|mount| !mount.binds_engine_socket())
+                .map(|mount| mount.source.clone())
+                .collect();
             assigned.push(AssignedReplication {
                 group: SnapshotGroup {
                     may_be_empty: self
@@ -248,11 +263,8 @@ impl State {
                 every: policy.every,
                 sync_request: latest(|it| it.sync_request),
                 recorded_snapshot: snapshots.min(),
-                images: if node == target {
-                    images_of(self.follower_specs(record.group().iter(), index))
-                } else {
-                    Vec::new()
-                },
+                images: images_of(followers),
+                host_paths,
             });
         }
         Some(())

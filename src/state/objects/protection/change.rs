@@ -150,8 +150,8 @@ pub enum ProtectionReport {
         /// Whether another holder might not have had the `error`.
         #[serde(default, skip_serializing_if = "is_default")]
         is_holder_at_fault: bool,
-        /// The assigned images that the holder cannot get, each with the reason. `None` until it has
-        /// tried them all.
+        /// The assigned images and host paths that the holder lacks, each with the reason. `None` until
+        /// it has tried them all.
         #[serde(default, skip_serializing_if = "is_default")]
         missing_images: Option<BTreeMap<String, String>>,
     },

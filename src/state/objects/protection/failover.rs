@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
+use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::VolumeProtection;
 use crate::objects::node::NodeState;
@@ -60,28 +60,38 @@ impl State {
         followers
     }
 
-    /// Describes an image that the tasks of a volume's group need, and that the holder `node` cannot get.
-    pub fn missing_image(&self, name: &str, node: NodeId) -> Option<String> {
+    /// Describes an image or a host path that the tasks of a volume's group need, and that the holder
+    /// `node` lacks.
+    pub fn missing_prerequisite(&self, name: &str, node: NodeId) -> Option<String> {
         let replica = self.protection(name)?.replicas.get(&node)?;
-        let (image, reason) = replica.missing_images.iter().find(|(image, _)| {
+        let (missing, reason) = replica.missing_images.iter().find(|(missing, _)| {
             self.group_members(name)
-                .any(|member| self.is_image_in_use(&member.name, image))
+                .any(|member| self.is_prerequisite_in_use(&member.name, missing))
         })?;
         let hostname = self.volume_host(name, node);
+        let problem = if missing.starts_with('/') {
+            "cannot mount"
+        } else {
+            "cannot get image"
+        };
         Some(format!(
-            "node {hostname} cannot get image {image}, which the volume's tasks need: {reason}"
+            "node {hostname} {problem} {missing}, which the volume's tasks need: {reason}"
         ))
     }
 
-    /// Returns whether a service has run an image on a volume, and still specifies it. An image that has
-    /// never run does not count, so that a broken service cannot block the failover of the others.
-    fn is_image_in_use(&self, volume: &str, image: &str) -> bool {
+    /// Returns whether a service has run on a volume with an image or a host path, and still specifies it.
+    /// One that has never run does not count, so that a broken service cannot block the failover of the others.
+    fn is_prerequisite_in_use(&self, volume: &str, prerequisite: &str) -> bool {
+        let needs_it = |spec: &ServiceSpec| {
+            spec.images().any(|it| it == prerequisite)
+                || spec.required_binds().any(|it| it.source == prerequisite)
+        };
         self.volume_tasks(volume).any(|(task, _)| {
             let current = self.service(task.service).map(|it| &it.spec);
             task.running_since.is_some()
                 && [current, self.spec_of(task)]
                     .iter()
-                    .all(|spec| spec.is_some_and(|spec| spec.images().any(|it| it == image)))
+                    .all(|spec| spec.is_some_and(|spec| needs_it(spec)))
         })
     }
 

@@ -141,7 +141,8 @@ pub struct Replica {
     /// Since when its node has been failing to update it or to get an image. Set from format level 5.
     #[serde(skip_serializing_if = "is_default")]
     pub failing_since: Option<Timestamp>,
-    /// The images that its node cannot get, each with the reason. Set from format level 5.
+    /// The images that its node cannot get and the host paths that it lacks, each with the reason. Only
+    /// paths begin with a slash. Set from format level 5.
     #[serde(skip_serializing_if = "is_default")]
     pub missing_images: BTreeMap<String, String>,
 }
