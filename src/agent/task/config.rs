@@ -140,8 +140,14 @@ impl TaskConfig {
     /// unexpanded.
     pub(crate) fn container_at(&self, stage: u32) -> ContainerSpec {
         let own = &self.spec.task_template.container_spec;
-        self.init_at(stage)
-            .map_or_else(|| own.clone(), |init| init.container(own))
+        let mut container = self
+            .init_at(stage)
+            .map_or_else(|| own.clone(), |init| init.container(own));
+        if self.spec.mode.is_job() && container.healthcheck.is_none() {
+            // An image's check is meant for its server, and would kill a job that takes long.
+            container.healthcheck.get_or_insert_default().test = vec!["NONE".to_owned()];
+        }
+        container
     }
 
     /// Returns the credentials for an image's registry, if there are any.

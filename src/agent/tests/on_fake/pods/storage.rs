@@ -179,3 +179,17 @@ async fn fs_group_preserves_modes_set_by_the_task() {
     assert_eq!((found.gid(), found.mode() & 0o7777), (2000, 0o700));
     remove(&mut node, agent, task).await;
 }
+
+#[tokio::test]
+async fn a_job_runs_without_the_health_check_of_its_image() {
+    let mut node = Node::new();
+    let extension = json!({"Restart": {"InPlace": true}});
+    let service = node.fixture.pod(json!({"Image": "web:1"}), extension);
+    let mode = serde_json::from_value(json!({"ReplicatedJob": {}})).unwrap();
+    node.fixture.set_mode(service, mode);
+    let network = node.fixture.network(1);
+    let task = node.fixture.task(service, &[network]);
+    let agent = started(&mut node);
+    let spec = main_spec(&node, &agent, task, 0).await;
+    assert_eq!(spec.healthcheck.unwrap().test, ["NONE"]);
+}
