@@ -114,6 +114,9 @@ pub struct NodeInstallation {
     pub level: u32,
     /// What a rollback would install.
     pub previous: Option<UpgradeArtifact>,
+    /// What `Previous` was before a later upgrade was prepared, until that one starts on the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub superseded: Option<UpgradeArtifact>,
     /// The file by which the host refuses upgrades through the cluster, if it exists.
     pub opt_out_file: Option<String>,
     pub progress: Option<UpgradeProgress>,

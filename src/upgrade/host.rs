@@ -119,10 +119,12 @@ impl Host {
             let running = daemon.path("exe");
             blocking(move || record_abandoned_trial(&store, &running, &installed)).await?;
         }
+        let record = self.store().record()?;
         Ok(NodeInstallation {
             package,
             level: self.level()?,
-            previous: self.store().record()?.previous,
+            previous: record.previous,
+            superseded: record.superseded,
             opt_out_file: self.opt_out_file(),
             progress,
         })
@@ -132,10 +134,11 @@ impl Host {
         let store = self.store();
         let _lock = store.lock()?;
         let mut record = store.record()?;
-        // The client withdraws an upgrade that another node has refused.
+        // The client withdraws an upgrade that was refused or interrupted before it began.
         if record.superseded == Some(artifact) {
             record.previous = record.superseded.take();
-            let (store, record) = (store.clone(), record.clone());
+            let store = store.clone();
+            let record = record.clone();
             blocking(move || store.save(&record)).await?;
         }
         let prepared = self.try_program(artifact, &record).await;

@@ -288,6 +288,23 @@ fn extended_a_locked_cluster_is_upgraded_and_rolled_back_without_a_new_container
     let refused = fixture.release(&script).unwrap();
     assert_ends(&fixture.upgrade(&[&refused]), 4, "no libc");
 
+    // Neither must one whose client is killed while that node is checked.
+    let reached = fixture.artifacts.path().join("reached");
+    let slow = script.replace(
+        "echo no libc >&2",
+        &format!("touch '{}'; sleep 3", reached.display()),
+    );
+    let mut command = Command::new(current_binary());
+    command.arg("--socket").arg(local[0].socket());
+    command.args(["upgrade", &fixture.release(&slow).unwrap()]);
+    let mut client = command.spawn().unwrap();
+    let checked = eventually("the last node is checked", 4 * WAIT_LIMIT, || {
+        Ok(fs::metadata(&reached)?)
+    });
+    client.kill().unwrap();
+    client.wait().unwrap();
+    checked.unwrap();
+
     assert_ends(&fixture.upgrade(&["--rollback"]), 0, "Rolled back 3 nodes.");
     fixture.assert_all_run(current_binary());
     assert_ends(

@@ -255,6 +255,7 @@ fn call_format_is_compatible_with_releases() {
             package: Some(ArtifactFormat::Deb),
             level: 4,
             previous: Some(artifact),
+            superseded: None,
             opt_out_file: Some(text("/refuse-upgrades")),
             progress: Some(UpgradeProgress {
                 attempt: 5,
@@ -277,6 +278,14 @@ fn call_format_is_compatible_with_releases() {
             is_collection_off: true,
             ..Default::default()
         }),
+        ControlResponse::Upgrade(Box::new(UpgradeReport::Installation(NodeInstallation {
+            package: None,
+            level: 4,
+            previous: None,
+            superseded: Some(artifact),
+            opt_out_file: None,
+            progress: None,
+        }))),
     ];
     check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
     check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);

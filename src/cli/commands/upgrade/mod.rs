@@ -8,6 +8,7 @@ mod access;
 pub(crate) mod level;
 mod prepare;
 mod retry;
+mod rollback;
 mod rollout;
 
 use std::path::PathBuf;

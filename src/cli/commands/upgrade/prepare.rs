@@ -12,7 +12,7 @@ use swarmr_state::Feature;
 
 use super::access::{Access, format_of, identify};
 use super::retry::{is_busy, may_be_restarting, retry};
-use super::{UpgradeArgs, rollout};
+use super::{UpgradeArgs, rollback, rollout};
 use crate::connect::context::Context;
 use crate::host::artifact::{Architecture, Artifact};
 use crate::host::remote::Shell;
@@ -30,6 +30,13 @@ pub(super) struct Target<'a> {
     pub(super) level: u32,
     /// What a rollback would have installed before this run.
     previous: Option<UpgradeArtifact>,
+}
+
+/// A node that has described its installation.
+struct Inspected<'a> {
+    node: Node,
+    access: Access<'a>,
+    installation: NodeInstallation,
 }
 
 /// A node that has been reached, with its artifact.
@@ -89,11 +96,28 @@ pub(super) async fn all<'a>(
         )
     });
 
-    let mut candidates = Vec::new();
+    let mut inspected = Vec::new();
     let mut failures = Vec::new();
     for node in nodes {
         let name = node.name().to_owned();
-        match survey.candidate(node).await {
+        match survey.inspect(node).await {
+            Ok(found) => inspected.extend(found),
+            Err(failure) => failures.push(failure.about(&name)),
+        }
+    }
+    // A node that is left out could be the only one on which a later upgrade has started.
+    if args.rollback && skipped.is_empty() {
+        let all = Vec::from_iter(inspected.iter().map(|it| (&it.node, &it.installation)));
+        if rollback::is_later_upgrade_unstarted(&all) {
+            for Inspected { installation, .. } in &mut inspected {
+                installation.previous = installation.previous.or(installation.superseded);
+            }
+        }
+    }
+    let mut candidates = Vec::new();
+    for found in inspected {
+        let name = found.node.name().to_owned();
+        match survey.candidate(found).await {
             Ok(candidate) => candidates.extend(candidate),
             Err(failure) => failures.push(failure.about(&name)),
         }
@@ -172,8 +196,8 @@ fn needs_ssh(reason: &str) -> Failure {
 }
 
 impl<'a> Survey<'a> {
-    /// Returns `None` if the node has nothing to roll back.
-    async fn candidate(&self, node: Node) -> Result<Option<Candidate<'a>>, Failure> {
+    /// Returns `None` in a rollback if the node's release cannot have been installed by an upgrade.
+    async fn inspect(&self, node: Node) -> Result<Option<Inspected<'a>>, Failure> {
         let shell = self.shells.get(&node.id.to_string()).copied();
         if self.args.rollback && shell.is_none() && !has_upgrades(&node) {
             return Ok(None);
@@ -182,7 +206,7 @@ impl<'a> Survey<'a> {
             return Err(Failure::new(Exit::Unreachable, "the node is down"));
         }
         let architecture = &node.description.platform.architecture;
-        let mut access = match shell {
+        let access = match shell {
             Some(shell) => self.over_ssh(shell, architecture).await?,
             None if !has_upgrades(&node) => {
                 return Err(needs_ssh("its release has no upgrade command"));
@@ -195,18 +219,33 @@ impl<'a> Survey<'a> {
             None => Access::Api(node.id),
         };
         let installation = self.inspect_when_idle(&node, &access).await?;
+        Ok(Some(Inspected {
+            node,
+            access,
+            installation,
+        }))
+    }
+
+    /// Returns `None` if the node has nothing to roll back.
+    async fn candidate(&self, found: Inspected<'a>) -> Result<Option<Candidate<'a>>, Failure> {
+        let Inspected {
+            node,
+            mut access,
+            installation,
+        } = found;
         if self.args.rollback && installation.previous.is_none() {
             return Ok(None);
         }
         if let Some(file) = installation
             .opt_out_file
             .as_ref()
-            .filter(|_| shell.is_none())
+            .filter(|_| matches!(access, Access::Api(_)))
         {
             let message =
                 format!("the host refuses upgrades through the cluster, because {file} exists");
             return Err(Failure::new(Exit::Denied, needs_ssh(&message).message));
         }
+        let architecture = &node.description.platform.architecture;
         let mut file = None;
         let artifact = match installation.previous.filter(|_| self.args.rollback) {
             Some(previous) => previous,
