@@ -5,10 +5,11 @@
 
 mod credentials;
 mod defaults;
+mod env_files;
 mod environment;
 mod mounts;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
@@ -22,7 +23,6 @@ use crate::file_set::Files;
 use crate::finding::Findings;
 use crate::load::{self, Request};
 use crate::node::{Entry, Node, Place, Value};
-use crate::redeploy::container_of;
 use crate::references::files_of;
 use crate::{Outcome, StackFile, finish, release, variables, yaml};
 
@@ -59,43 +59,6 @@ impl Application {
                 secret.node = map(&place, &[("external", "true"), ("name", name)]);
             }
         }
-    }
-
-    /// Returns each optional env file that `previous` seems to have had and this checkout lacks, with the
-    /// variables that `stack` loses with it. A release does not record its env files.
-    pub fn lost_env_files(
-        &self,
-        request: &Request,
-        files: &Files,
-        stack: &Stack,
-        previous: &ReleaseSource,
-    ) -> Outcome<BTreeMap<String, BTreeSet<String>>> {
-        finish(files, |file_set, _| {
-            let mut lost: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-            let ignored = Findings::default();
-            let project = load::load(request, file_set, &ignored);
-            for service in entries(&project.tree, "services") {
-                let paths = items(&service.node, "env_file")
-                    .iter()
-                    .filter_map(|file| text(file, "path"));
-                let (missing, present): (Vec<&str>, Vec<&str>) =
-                    paths.partition(|path| self.lacks(path, request));
-                // In the same checkout, the variable was more likely deleted from another file.
-                if !present.is_empty() && previous.directory == request.folder.path {
-                    continue;
-                }
-                let Some(path) = missing.first() else {
-                    continue;
-                };
-                let old = variable_names(&self.deployed, &request.name, &service.key);
-                let new = variable_names(&stack.services, &request.name, &service.key);
-                for name in old.difference(&new).filter(|name| !may_set(previous, name)) {
-                    let shown = mounts::relative(path, &request.folder.path);
-                    lost.entry(shown).or_default().insert(name.clone());
-                }
-            }
-            lost
-        })
     }
 
     /// Returns whether the client has neither a file nor the environment's counterpart of it.
@@ -136,6 +99,7 @@ impl Application {
                 };
                 separation.apply(&mut project, &source.variables);
             }
+            env_files::require_present(&mut project.tree, file_set);
             self.pin_shared_volumes(&mut project.tree, request, findings);
             defaults::monitor_workers(&mut project.tree);
             let changes = difference(&written, &project.tree);
@@ -154,25 +118,6 @@ impl Application {
             )
         })
     }
-}
-
-fn variable_names(services: &[ServiceSpec], stack: &str, service: &str) -> BTreeSet<String> {
-    container_of(services, stack, service)
-        .into_iter()
-        .flat_map(|container| &container.env)
-        .filter_map(|pair| Some(pair.split_once('=')?.0.to_owned()))
-        .collect()
-}
-
-/// Returns whether a release's Compose files are unknown, or name a variable outside an interpolation.
-fn may_set(source: &ReleaseSource, name: &str) -> bool {
-    source.files.is_empty()
-        || source.files.iter().any(|file| {
-            file.content
-                .replace("${", "$")
-                .split(|char: char| !char.is_alphanumeric() && !"$_.-".contains(char))
-                .any(|word| word == name)
-        })
 }
 
 /// The names in a project's files.

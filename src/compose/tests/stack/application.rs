@@ -222,6 +222,44 @@ fn variables_of_a_missing_optional_env_file_are_missed() {
     }
 }
 
+#[test]
+fn values_that_a_missing_optional_env_file_overrode_are_missed() {
+    let file =
+        "services: {web: {image: web, env_file: [base.env, {path: local.env, required: false}]}}";
+    let request = request(&["c.yml"], &[]);
+    let mut elsewhere = request.clone();
+    elsewhere.folder.path = "/ci".to_owned();
+    // Without content in the optional file, the other file has simply been edited.
+    for (local, expected) in [("KEY=real", vec!["KEY"]), ("", Vec::new())] {
+        let mut application = Application {
+            inspect,
+            deployed: Vec::new(),
+            environment: None,
+        };
+        let checkout = [
+            ("c.yml", file),
+            ("/app/base.env", "KEY=first\nSAME=a"),
+            ("/app/local.env", local),
+        ];
+        let ((first, previous), _) = run_with_files(
+            &request,
+            |path| read(&checkout, path),
+            |request, files| application.convert(request, files),
+        )
+        .unwrap();
+        application.deployed = first.services;
+        let checkout = [("c.yml", file), ("/ci/base.env", "KEY=second\nSAME=a")];
+        let (next, _) = load(&application, elsewhere.clone(), &checkout).unwrap();
+        let (lost, _) = run_with_files(
+            &elsewhere,
+            |path| read(&checkout, path),
+            |request, files| application.lost_env_files(request, files, &next, &previous),
+        )
+        .unwrap();
+        assert_eq!(Vec::from_iter(lost.into_values().flatten()), expected);
+    }
+}
+
 fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
     let application = Application {
         inspect,

@@ -47,7 +47,7 @@ pub(super) fn check_env_files(lost: BTreeMap<String, BTreeSet<String>>) -> Resul
     };
     let names = Vec::from_iter(names).join(", ");
     let message = format!(
-        "the env file {file} does not exist here, and services would lose these variables: {names}"
+        "the env file {file} does not exist here, and services would lose its values of these variables: {names}"
     );
     Err(Failure::new(Exit::Denied, message).next(
         "Nothing was changed. Create that file, or leave it empty to drop them. To take them from the \
