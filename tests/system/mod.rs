@@ -85,6 +85,12 @@ fn extended_a_route_answers_while_its_service_is_renamed() {
 }
 
 #[test]
+fn extended_a_route_answers_while_it_moves_to_another_service() {
+    let steps = parse_script("ShipHandedOver; ShipGood").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
 fn extended_a_clean_exit_or_an_indirect_migration_fails_a_release() {
     let steps = parse_script("ShipCleanExit; ShipFailingChain").unwrap();
     assert!(Harness::new(Engine::Fake).passes("the script", &steps));
@@ -231,8 +237,8 @@ mod real {
     }
 
     #[test]
-    fn extended_a_route_answers_while_its_service_is_renamed() {
-        let steps = parse_script("ShipRenamed").unwrap();
+    fn extended_a_route_answers_while_its_service_is_renamed_or_replaced() {
+        let steps = parse_script("ShipRenamed; ShipHandedOver").unwrap();
         assert!(Harness::new(Engine::Docker).passes("the script", &steps));
     }
 

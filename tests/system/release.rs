@@ -36,6 +36,8 @@ pub(super) enum ReleaseKind {
     CrashingWorker,
     /// The routed service has another name, and starts slowly.
     Renamed,
+    /// The route moves to a new service that starts slowly, and the old one is updated.
+    HandedOver,
     /// It exits with 0 before it listens, and is restarted only after failures.
     CleanExit,
     /// It awaits the migration only through another one, which never changes.
@@ -53,6 +55,7 @@ impl ReleaseKind {
                 | Self::SlowStart
                 | Self::Moved
                 | Self::Renamed
+                | Self::HandedOver
                 | Self::Chain
         )
     }
@@ -83,7 +86,7 @@ impl ReleaseKind {
             Self::Moved => ("site", serve(81)),
             Self::MissingImage => ("missing", serve(80)),
             Self::SlowPull => ("pulls-for-2", serve(80)),
-            Self::SlowStart | Self::Renamed => {
+            Self::SlowStart | Self::Renamed | Self::HandedOver => {
                 ("listens-after-2", format!("sleep 2; {}", serve(80)))
             }
             Self::WrongPort => ("closed", serve(81)),
@@ -120,7 +123,10 @@ impl ReleaseKind {
         }
         let mut migration = service(migration, migrate, number);
         migration["deploy"] = json!({"update_config": {"monitor": "100ms"}});
-        let name = if self == Self::Renamed { "www" } else { "web" };
+        let name = match self {
+            Self::Renamed | Self::HandedOver => "www",
+            _ => "web",
+        };
         let mut file =
             json!({"services": {name: web, "migrate": migration}, "networks": {network: {}}});
         if matches!(self, Self::Chain | Self::FailingChain) {
@@ -128,6 +134,9 @@ impl ReleaseKind {
             grants["depends_on"] = after("migrate");
             file["services"]["grants"] = grants;
             file["services"][name]["depends_on"] = after("grants");
+        }
+        if self == Self::HandedOver {
+            file["services"]["web"] = service("site", "sleep 9999", number);
         }
         if self == Self::CrashingWorker {
             let mut worker = service("fleeting", "sleep 3; exit 1", number);

@@ -266,6 +266,7 @@ impl Run {
             ShipCrash => self.deploy_releases(&[ReleaseKind::Crash]),
             ShipFailingMigration => self.deploy_releases(&[ReleaseKind::FailingMigration]),
             ShipRenamed => self.deploy_releases(&[ReleaseKind::Renamed]),
+            ShipHandedOver => self.deploy_releases(&[ReleaseKind::HandedOver]),
             ShipCleanExit => self.deploy_releases(&[ReleaseKind::CleanExit]),
             ShipFailingChain => self.deploy_releases(&[ReleaseKind::FailingChain]),
             ShipTwoBad => {

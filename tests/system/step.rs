@@ -96,6 +96,7 @@ actions! {
     ShipMoved: Cluster, 1;
     ShipCrashingWorker: Cluster, 1;
     ShipRenamed: Cluster, 3;
+    ShipHandedOver: Cluster, 3;
     ShipCleanExit: Cluster, 2;
     ShipFailingChain: Cluster, 2;
     /// A release on the wrong port, and one with a missing image before the first has failed.
@@ -256,8 +257,8 @@ impl Action {
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
-            ShipRenamed | ShipCleanExit | ShipFailingChain | DeployShared | RestoreShared
-            | RenameWriter => seed.is_multiple_of(7),
+            ShipRenamed | ShipHandedOver | ShipCleanExit | ShipFailingChain | DeployShared
+            | RestoreShared | RenameWriter => seed.is_multiple_of(7),
             DeleteBridge | FlushAddresses | FlushRoutes => {
                 matches!(engine, Engine::Docker) && seed.is_multiple_of(7)
             }
