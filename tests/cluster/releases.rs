@@ -294,3 +294,23 @@ fn the_secret_of_a_rollback_target_does_not_vanish_silently() -> Result<()> {
     assert!(run(node, "status").contains("service web cannot be rolled back"));
     Ok(())
 }
+
+#[test]
+fn a_worker_that_is_meant_to_exit_can_be_updated() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut worker = json!({"image": "web:1", "deploy": {
+        "update_config": {"monitor": "3s", "failure_action": "rollback"},
+        "rollback_config": {"monitor": "100ms"},
+    }});
+    deploy(node, &json!({"worker": worker}))?.ok()?;
+    worker["image"] = json!("completes-after-1:2");
+    let failed = deploy(node, &json!({"worker": worker}))?;
+    assert!(
+        !failed.succeeded() && failed.stderr.contains("deploy.restart_policy.delay"),
+        "{failed}"
+    );
+    worker["deploy"]["restart_policy"] = json!({"delay": "100ms"});
+    deploy(node, &json!({"worker": worker}))?.ok()?;
+    Ok(())
+}

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use swarmr_spec::policy::RestartCondition;
-use swarmr_spec::{Mode, Nanos, Timestamp};
+use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
 
 use super::job::{Job, Outcome};
 use super::migration::can_complete;
@@ -17,6 +17,8 @@ use crate::State;
 const CRASH_LOOP_EXITS: u64 = 3;
 /// The longest run that counts as a crash during startup.
 const LONGEST_STARTUP: Nanos = Nanos::from_secs(60);
+/// How much longer than its predecessor a task may take to start on top of an updated dependency.
+const RECOVERY_GRACE: Nanos = Nanos::from_secs(45);
 /// How long the report of a task's exit may take to arrive.
 const REPORT_LATENCY: Nanos = Nanos(500_000_000);
 
@@ -104,6 +106,20 @@ impl State {
         };
         let mut all: Vec<Convergence<'_>> = services.map(|it| assess(&**it)).collect();
         all.sort_by_key(|it| it.service.name());
+        if !active.is_rolling_back() {
+            let updated = updated_dependencies(&all, active);
+            for it in &mut all {
+                let assessor = Assessor {
+                    state: self,
+                    service: it.service,
+                    since: progress.since,
+                    now,
+                };
+                if let Some(failure) = assessor.broken_by_dependency(it, &updated) {
+                    *it = failure;
+                }
+            }
+        }
         all
     }
 
@@ -116,6 +132,34 @@ impl State {
         }
         .assess()
     }
+}
+
+/// Returns since when the services run that the release has updated, and that are to be rolled back if
+/// they fail. That leaves out a database, which may be busy with its own upgrade.
+fn updated_dependencies<'a>(
+    services: &[Convergence<'a>],
+    active: ActiveRelease<'_>,
+) -> BTreeMap<&'a str, Timestamp> {
+    let updated = services.iter().filter(|it| {
+        active.progress.changed.contains(&it.service.id)
+            && it.service.spec.update_policy().failure_action == FailureAction::Rollback
+    });
+    updated
+        .filter_map(|it| match it.phase {
+            Phase::Converged(at) => Some((it.service.name(), at)),
+            _ => None,
+        })
+        .collect()
+}
+
+/// Returns whether a service is meant to exit with 0 and run again, as periodic work is done on Docker Swarm.
+pub fn repeats(spec: &ServiceSpec) -> bool {
+    let policy = spec.task_template.restart_policy.as_ref();
+    policy.is_some_and(|it| it.delay.is_some()) && !can_complete(spec) && !is_server(spec)
+}
+
+fn is_server(spec: &ServiceSpec) -> bool {
+    spec.has_routes() || !spec.ports().is_empty()
 }
 
 /// Returns the service for which a user must act, if nothing else is left to do.
@@ -215,6 +259,11 @@ impl<'a> Assessor<'a> {
         let exited = self.last_exit(since);
         if let Some(task) = exited {
             detail = format!("{detail}: {}", exit_reason(task));
+            if task.status.state == TaskState::Complete && !is_server(&self.service.spec) {
+                detail.push_str(
+                    "; if it is meant to exit and run again, set deploy.restart_policy.delay",
+                );
+            }
         }
         let overdue = || {
             let new = self
@@ -272,7 +321,7 @@ impl<'a> Assessor<'a> {
             return self.converged(task.status.applied_at);
         }
         let crashed_after = self.longest_failed_run(task);
-        if self.repeats()
+        if repeats(&service.spec)
             && task.restarts.count > 0
             && crashed_after.is_none()
             && task.restarts.streak == 0
@@ -315,8 +364,7 @@ impl<'a> Assessor<'a> {
     /// Returns whether an exit with 0 is a success. For a server it is not, whatever its restart policy is.
     fn may_finish(&self) -> bool {
         let spec = &self.service.spec;
-        let is_server = spec.has_routes() || !spec.ports().is_empty();
-        can_complete(spec) && (!is_server || self.state.runs_once(self.service))
+        can_complete(spec) && (!is_server(spec) || self.state.runs_once(self.service))
     }
 
     /// Returns the longest run among the task's predecessors that have failed during the release.
@@ -341,14 +389,38 @@ impl<'a> Assessor<'a> {
             .filter_map(|failed| Some(failed.status.applied_at - failed.running_since?))
     }
 
-    /// Returns whether the service is meant to exit with 0 and run again, as periodic work is done on Docker Swarm.
-    fn repeats(&self) -> bool {
-        let spec = &self.service.spec;
-        let policy = spec.task_template.restart_policy.as_ref();
-        policy.is_some_and(|it| it.delay.is_some())
-            && !can_complete(spec)
-            && !spec.has_routes()
-            && spec.ports().is_empty()
+    /// Detects a task that worked until a dependency was updated, and whose successor does not start.
+    /// Waiting for a crash loop would keep the service down for several start periods.
+    fn broken_by_dependency(
+        &self,
+        current: &Convergence<'a>,
+        updated: &BTreeMap<&str, Timestamp>,
+    ) -> Option<Convergence<'a>> {
+        let task = current.task.filter(|it| {
+            current.phase == Phase::Starting && it.status.state == TaskState::Starting
+        })?;
+        let failed = self
+            .tasks()
+            .filter(|it| it.slot == task.slot && it.spec_version == task.spec_version)
+            .filter(|it| it.has_failed() && it.running_since.is_some())
+            .max_by_key(|it| it.meta.created_at)
+            .filter(|it| it.status.applied_at >= self.since)?;
+        let running_since = failed.running_since?;
+        let startup = running_since - failed.meta.created_at;
+        let dependencies = &self.service.spec.swarmr.as_ref()?.depends_on;
+        let cause = dependencies.iter().find(|dependency| {
+            updated.get(dependency.service.as_str()).is_some_and(|at| {
+                let deadline = task.status.applied_at.max(*at) + startup + RECOVERY_GRACE;
+                running_since < *at && deadline <= self.now
+            })
+        })?;
+        let detail = format!(
+            "it has not worked since service {} was updated: {}",
+            cause.service,
+            exit_reason(failed)
+        );
+        let phase = Phase::Failed(ReleaseFailureKind::CrashLoop);
+        Some(self.result(phase, &detail, Some(failed)))
     }
 
     fn pending(&self, task: &'a Task) -> Convergence<'a> {

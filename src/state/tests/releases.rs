@@ -217,3 +217,58 @@ fn release_needs_level_4_and_a_service() {
     let problem = "stack team_shop has no services".to_owned();
     assert_eq!(reply, Reply::Rejected(Rejected::Conflict { problem }));
 }
+
+#[test]
+fn dependant_that_does_not_recover_from_an_update_fails_the_release() {
+    use swarmr_spec::extension::dependency::Dependency;
+
+    use crate::objects::convergence::Phase;
+    use crate::objects::release_progress::{ActiveRelease, ReleaseProgress, UndoLog};
+
+    for (action, fails) in [("rollback", true), ("pause", false)] {
+        let mut front = web("1");
+        front.swarmr.get_or_insert_default().depends_on = vec![Dependency {
+            service: "app".to_owned(),
+            ..Dependency::default()
+        }];
+        let mut log = Log::started();
+        log.create(1, front);
+        log.apply(create_release(0));
+        log.running(1, 1, 1);
+
+        let progress = ReleaseProgress {
+            stack: STACK.to_owned(),
+            since: Timestamp(log.now),
+            index: log.state.index(),
+            always_rolls_back: true,
+            timeout: None,
+            changed: [service(2)].into(),
+            obsolete_migrations: [].into(),
+            removals: Vec::new(),
+            undo: UndoLog::default(),
+        };
+        let mut app = named("app");
+        app.update_config =
+            serde_json::from_value(serde_json::json!({"FailureAction": action})).unwrap();
+        log.create(2, app);
+        log.running(2, 2, 1);
+        log.report(task_of(1, 1), TaskState::Failed);
+        log.placed(3, 1, 1, 1);
+        log.report(task_of(1, 3), TaskState::Starting);
+
+        let active = ActiveRelease {
+            stack: STACK,
+            release: log.state.stack_history(STACK).unwrap().release(1).unwrap(),
+            progress: &progress,
+        };
+        let has_failed_after = |seconds| {
+            let now = Timestamp(log.now) + Nanos::from_secs(seconds);
+            let services = log.state.release_convergence(active, now);
+            services
+                .iter()
+                .any(|it| matches!(it.phase, Phase::Failed(_)))
+        };
+        assert!(!has_failed_after(30), "{action}");
+        assert_eq!(has_failed_after(60), fails, "{action}");
+    }
+}

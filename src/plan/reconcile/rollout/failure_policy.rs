@@ -4,6 +4,7 @@
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{FailureAction, TaskId, UpdatePolicy};
 use swarmr_state::Task;
+use swarmr_state::objects::convergence::repeats;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{Slot, TaskState};
 
@@ -184,6 +185,13 @@ fn is_failure(
 fn ended_unexpectedly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
+        // A release accepts from an update what it accepts from a new service.
+        TaskState::Complete
+            if repeats(&reconciler.service.spec)
+                && depends::changing_release(reconciler).is_some() =>
+        {
+            false
+        }
         // A clean exit is a failure only if the policy would restart the task, or a route needs it.
         TaskState::Complete => {
             reconciler.restart_policy_of(task).condition() == RestartCondition::Any
