@@ -232,3 +232,46 @@ fn a_built_stack_without_its_certificate_is_not_reported_as_ready() {
     .unwrap();
     assert!(public.stderr.contains("shop.example.com"), "{public:?}");
 }
+
+const DEPLOY_PROJECT: &str = "deploy --detach --resolve-image never -c DIR/compose.yml";
+
+#[test]
+fn a_volume_may_not_hide_the_source() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    project.write("Dockerfile", "FROM php\nWORKDIR /var/www\nCOPY . .\n");
+    let write = |target: &str| {
+        let app = json!({"build": ".", "volumes": [format!("files:{target}")]});
+        let file = json!({"name": "shop", "services": {"app": app}, "volumes": {"files": {}}});
+        project.write("compose.yml", &file.to_string());
+    };
+    write("/var/www");
+    project.fail(node, DEPLOY_PROJECT, "would never be deployed");
+    write("/var/www/storage");
+    project.succeed(node, DEPLOY_PROJECT);
+}
+
+#[test]
+fn a_backend_is_monitored_until_its_server_would_fail_its_check() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    let services = json!({
+        "app": {"build": "."},
+        "rolling": {"build": ".", "deploy": {"update_config": {"order": "start-first"}}},
+        "chosen": {"build": ".", "deploy": {"update_config": {"monitor": "1s"}}},
+        "worker": {"build": "."},
+        "web": {
+            "image": "web:1", "ports": ["8080:80"], "depends_on": ["app", "rolling", "chosen"],
+            "healthcheck": {"test": "check", "interval": "10s"},
+        },
+    });
+    let file = json!({"name": "shop", "services": services});
+    project.write("compose.yml", &file.to_string());
+    project.succeed(node, DEPLOY_PROJECT);
+    for (name, seconds) in [("app", 45), ("rolling", 45), ("chosen", 1), ("worker", 20)] {
+        let monitor = &spec(node, &format!("shop_{name}"))["UpdateConfig"]["Monitor"];
+        assert_eq!(*monitor, json!(seconds * 1_000_000_000_i64), "{name}");
+    }
+}

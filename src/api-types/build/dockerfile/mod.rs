@@ -1,5 +1,5 @@
 //! Finds the images that a Dockerfile reads. The client orders builds by them, and the builder pins
-//! them. Reporting mistakes in the file is left to the engine.
+//! them. Also finds where it puts its context. Reporting mistakes in the file is left to the engine.
 
 mod expand;
 mod instructions;
@@ -8,6 +8,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::PathBuf;
 
 use swarmr_spec::image;
 
@@ -110,6 +111,51 @@ impl Inputs {
         result.extend_from_slice(&dockerfile[copied..]);
         result
     }
+}
+
+/// Returns the directories to which the target's image copies the whole context, as with `COPY . .`.
+/// Leaves out those that depend on the working directory of a base image.
+pub fn source_directories(dockerfile: &[u8], target: &str) -> Vec<PathBuf> {
+    #[derive(Clone, Default)]
+    struct Layout {
+        working_directory: PathBuf,
+        sources: Vec<PathBuf>,
+    }
+
+    let mut finished: BTreeMap<String, Layout> = BTreeMap::new();
+    let mut name: Option<String> = None;
+    let mut layout = Layout::default();
+    let target = target.to_lowercase();
+    for instruction in instructions(dockerfile) {
+        let operands: Vec<String> = instruction.operands().map(|it| it.text).collect();
+        match (instruction.keyword().as_str(), operands.as_slice()) {
+            ("FROM", _) if name.as_ref() == Some(&target) => break,
+            ("FROM", [base, rest @ ..]) => {
+                finished.extend(name.take().map(|name| (name, layout.clone())));
+                name = rest.last().map(|it| it.to_lowercase());
+                let base = finished.get(&base.to_lowercase());
+                layout = base.cloned().unwrap_or_default();
+            }
+            // A variable may stand for an absolute path.
+            ("WORKDIR", [path]) if path.starts_with(['$', '"']) => {
+                layout.working_directory = PathBuf::new();
+            }
+            ("WORKDIR", [path]) => layout.working_directory.push(path),
+            ("COPY" | "ADD", [source, path])
+                if matches!(source.as_str(), "." | "./")
+                    && instruction.sources().is_empty()
+                    && !path.starts_with(['$', '"']) =>
+            {
+                let path = layout.working_directory.join(path);
+                let is_known = path.has_root() && !path.iter().any(|it| it == "..");
+                layout
+                    .sources
+                    .extend(is_known.then(|| path.components().collect::<PathBuf>()));
+            }
+            _ => {}
+        }
+    }
+    layout.sources
 }
 
 fn stages(dockerfile: &[u8], request: &BuildRequest, architecture: &str) -> Vec<Stage> {

@@ -70,3 +70,24 @@ fn substitution_changes_only_the_references() {
         b"# \xff a\nARG A=a\nFROM a:2 AS b\nRUN \\\n --mount=from=a:2,dst=/a a"
     );
 }
+
+#[test]
+fn the_source_is_followed_into_the_target() {
+    let stages = "FROM a AS app\nWORKDIR /a\nCOPY --chown=1 . .\nFROM b AS web\nCOPY . /b/";
+    for (dockerfile, target, expected) in [
+        (stages, "app", Some("/a")),
+        (stages, "", Some("/b")),
+        (
+            "FROM a AS a\nWORKDIR /a\nFROM a\nADD ./ b",
+            "",
+            Some("/a/b"),
+        ),
+        ("FROM a\nCOPY . .", "", None),
+        ("FROM a\nWORKDIR /a\nWORKDIR $B\nCOPY . .", "", None),
+        ("FROM a\nCOPY --from=b . /a\nCOPY seed /data", "", None),
+    ] {
+        let expected = Vec::from_iter(expected.map(PathBuf::from));
+        let found = source_directories(dockerfile.as_bytes(), target);
+        assert_eq!(found, expected, "{dockerfile}");
+    }
+}

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use futures::StreamExt as _;
 use hyper::StatusCode;
-use swarmr_api_types::build::dockerfile::{Inputs, context_name};
+use swarmr_api_types::build::dockerfile::{Inputs, context_name, source_directories};
 use swarmr_api_types::build::{
     BuildEvent, BuildRequest, BuildSecret, BuiltImage, MAX_SECRET_BYTES, NamedContext,
 };
@@ -126,6 +126,12 @@ impl BuildJob {
             .map(|reference| reference.name)
             .filter(|name| !self.request.contexts.contains_key(name))
             .collect()
+    }
+
+    /// Returns the directories of the image that a local Dockerfile copies the whole context to.
+    pub(crate) fn source_directories(&self) -> Vec<PathBuf> {
+        let dockerfile = self.archive.as_ref().map_or(&[][..], |it| &it.dockerfile);
+        source_directories(dockerfile, &self.request.target)
     }
 
     pub(super) fn add_base(&mut self, name: String, base: &BuiltImage) {

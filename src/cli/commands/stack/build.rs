@@ -30,6 +30,8 @@ pub(super) struct BuildFlags {
     /// Pull the builds' base images even if the node has them
     #[arg(long, requires = "build")]
     pull: bool,
+    #[arg(skip)]
+    pub(super) refuses_hidden_source: bool,
 }
 
 /// The options of the command that also apply to its builds.
@@ -74,6 +76,9 @@ impl BuildFlags {
                 owner,
                 services: vec![build],
             });
+        }
+        if self.refuses_hidden_source {
+            check_volumes(stack, &builds)?;
         }
         let graph = BuildGraph::new(builds)?;
         if settings.mode == DeployMode::DryRun {
@@ -167,6 +172,44 @@ fn check_names(builds: &[StackBuild]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Refuses a named volume over the source. The engine fills it only once, so every later release would
+/// succeed with the first one's code.
+fn check_volumes(stack: &Stack, builds: &[SharedBuild<'_>]) -> Result<(), Failure> {
+    let mut hiding = Vec::new();
+    // A service that mounts the volume beside its source can copy that into it.
+    let mut refreshed = BTreeSet::new();
+    for shared in builds {
+        let sources = shared.job.source_directories();
+        for build in shared.services.iter().filter(|_| !sources.is_empty()) {
+            let name = format!("{}_{}", stack.name, build.service);
+            let specs = stack.services.iter().filter(|spec| spec.name == name);
+            let mounts = specs.flat_map(|spec| &spec.main_container().spec.mounts);
+            for mount in mounts.filter(|mount| mount.is_named_volume()) {
+                if sources.iter().all(|it| it.starts_with(&mount.target)) {
+                    hiding.push((build, mount));
+                } else if !mount.read_only {
+                    refreshed.insert(&mount.source);
+                }
+            }
+        }
+    }
+    let stale = hiding
+        .iter()
+        .find(|(_, mount)| !refreshed.contains(&mount.source));
+    let Some((build, mount)) = stale else {
+        return Ok(());
+    };
+    Err(Failure::usage(format!(
+        "{}: service {} mounts volume {} at {}, over the source that its Dockerfile copies there, so \
+         changes to the source would never be deployed",
+        build.place, build.service, mount.source, mount.target
+    ))
+    .next(
+        "Mount volumes only on the directories that the application writes to, and copy the source into \
+         each image that needs it. \"swarmr stack deploy --build\" deploys the file as it is.",
+    ))
 }
 
 /// Returns the build that makes the image for `build`. Services without `image` share an identical

@@ -42,6 +42,7 @@ fn adapt(argument: Arg) -> Arg {
 pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), Failure> {
     let ApplicationArgs { project, mut flags } = args;
     flags.build.build = true;
+    flags.build.refuses_hidden_source = true;
     flags.rollback = true;
     let mut source = flags.source.open(context, "")?;
     let outline = source.load_with(&IgnoreWarnings, outline)?;
