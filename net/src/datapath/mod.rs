@@ -7,6 +7,7 @@
 
 mod conntrack_cleanup;
 mod conntrack_table;
+mod default_route;
 mod drift;
 mod problem;
 mod stats;
@@ -30,6 +31,7 @@ use crate::overlay::{DesiredOverlay, NetlinkError};
 use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
+pub use default_route::LOST_DEFAULT_ROUTE;
 pub use drift::{Comparison, Drift, Part, Repair};
 pub use problem::Problem;
 pub use stats::Stats;

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::process::{Command, Stdio};
 
 use net::balance::{DesiredPort, Protocol};
+use net::datapath::LOST_DEFAULT_ROUTE;
 use net::inside::Inside;
 use net::overlay::{LinkChanges, disconnected_addresses};
 
@@ -39,6 +40,25 @@ fn forwarding_of_an_interface_is_restored_if_that_is_safe_and_otherwise_reported
     );
     let private = exec(&host.netns, "sysctl", "-n net.ipv4.conf.private.forwarding");
     assert_eq!(private.trim(), "0");
+}
+
+#[test]
+fn a_missing_default_route_is_reported_only_if_the_host_had_one() {
+    let mut site = Site::new();
+    site.apply(&[], &[]);
+    let host = &mut site.lab.hosts[0];
+    for (change, is_lost) in [
+        ("link set eth0 up", false),
+        ("route add default via 192.168.77.99", false),
+        ("route del default", true),
+        ("route add default via 192.168.77.99 table 52", true),
+        ("rule add lookup 52 priority 40000", false),
+    ] {
+        ip(&host.netns, change);
+        let found = host.compare();
+        let is_reported = found.iter().any(|it| it.contains(LOST_DEFAULT_ROUTE));
+        assert_eq!(is_reported, is_lost, "{change}: {found:?}");
+    }
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Faults of the host that no desired state describes: a full conntrack table, dead upstream DNS
-//! servers, and engine rules of which there is no copy.
+//! Faults of the host that no desired state describes: a full conntrack table, a lost default
+//! route, dead upstream DNS servers, and engine rules of which there is no copy.
 
 use super::Worker;
 use crate::datapath::{Drift, Part};
@@ -21,6 +21,7 @@ impl Worker {
         if !self.dead_upstreams.is_empty() {
             self.check_upstreams().await;
         }
+        self.default_route.check();
         self.publish_problems();
     }
 
@@ -34,6 +35,7 @@ impl Worker {
     pub(super) fn host_faults(&self) -> Vec<String> {
         let mut faults = Vec::from_iter(self.conntrack_table.fault());
         faults.extend(self.engine_rules.fault());
+        faults.extend(self.default_route.fault());
         if !self.dead_upstreams.is_empty() {
             let servers = self.dead_upstreams.iter().map(|it| it.ip().to_string());
             faults.push(format!(

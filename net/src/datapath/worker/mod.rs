@@ -15,6 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 use self::compare::drifts;
 use super::conntrack_cleanup::ConntrackCleanup;
 use super::conntrack_table::ConntrackTable;
+use super::default_route::DefaultRoute;
 use super::drift::RepairHistory;
 use super::tunnel_backend::TunnelBackend;
 use super::{Comparison, DesiredState, Part, Problem, StartError, Stats};
@@ -75,6 +76,7 @@ pub(super) struct Worker {
     tunnel_backend: TunnelBackend,
     conntrack_cleanup: ConntrackCleanup,
     conntrack_table: ConntrackTable,
+    default_route: DefaultRoute,
     /// The node's upstream DNS servers, if none of them worked at the last check.
     dead_upstreams: Vec<SocketAddr>,
     /// The latest desired state. The worker changes nothing on the host until it has one.
@@ -125,6 +127,7 @@ impl Worker {
             tunnel_backend: TunnelBackend::default(),
             conntrack_cleanup: ConntrackCleanup::default(),
             conntrack_table: ConntrackTable::default(),
+            default_route: DefaultRoute::default(),
             dead_upstreams: Vec::new(),
             apply_problems: Vec::new(),
             desired: None,
@@ -185,6 +188,7 @@ impl Worker {
                         let mut comparison = self.compare().await;
                         comparison.found.extend(self.lost_engine_rules().await);
                         self.check_upstreams().await;
+                        self.default_route.check();
                         comparison.found.extend(drifts(Part::Host, self.host_faults()));
                         let _ = reply.send(comparison);
                     }
