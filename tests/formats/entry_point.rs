@@ -36,6 +36,7 @@ fn entry_point_format_is_compatible_with_releases() {
     assert_eq!(update.needs(), ClusterVersion::FIFTH);
     let entry_point = AssignedEntryPoint {
         are_all_cut_off: false,
+        are_enough_ready: false,
         ready_port: Some(8099),
         floating_ips: vec![AssignedFloatingIp {
             address: ADDRESS.into(),
@@ -69,5 +70,17 @@ fn entry_point_format_is_compatible_with_releases() {
     check_sample(&mut group, "update", &update);
     check_sample(&mut group, "assigned", &assigned);
     check_sample(&mut group, "report", &condition);
+    let verdicts = AssignedEntryPoint {
+        are_all_cut_off: true,
+        are_enough_ready: true,
+        ..AssignedEntryPoint::default()
+    };
+    check_sample(&mut group, "verdicts", &verdicts);
+    let readiness = Condition {
+        is_cut_off: true,
+        is_fully_ready: true,
+        ..Condition::default()
+    };
+    check_sample(&mut group, "readiness", &readiness);
     group.finish();
 }

@@ -21,6 +21,9 @@ pub struct AssignedEntryPoint {
     /// Whether every responding node reports that it is cut off, so that none is a better target.
     #[serde(skip_serializing_if = "is_default")]
     pub are_all_cut_off: bool,
+    /// Whether a third of the responding nodes are fully ready, so that they can take all requests.
+    #[serde(skip_serializing_if = "is_default")]
+    pub are_enough_ready: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +75,7 @@ impl AssignedEntryPoint {
         Self {
             ready_port: self.ready_port,
             are_all_cut_off: self.are_all_cut_off,
+            are_enough_ready: self.are_enough_ready,
             floating_ips: own.collect(),
             command: self.command.as_ref().filter(|_| is_candidate).cloned(),
         }
@@ -101,13 +105,15 @@ impl State {
                 .map(candidate)
                 .collect(),
         });
-        let mut responding = self.nodes().filter(|it| it.responds()).peekable();
-        let are_all_cut_off =
-            responding.peek().is_some() && responding.all(|it| it.description.condition.is_cut_off);
+        let responding = self.nodes().filter(|it| it.responds());
+        let conditions = Vec::from_iter(responding.map(|it| &it.description.condition));
+        let are_all_cut_off = !conditions.is_empty() && conditions.iter().all(|it| it.is_cut_off);
+        let fully_ready = conditions.iter().filter(|it| it.is_fully_ready).count();
         let secret = settings.secret.as_ref();
         AssignedEntryPoint {
             ready_port: settings.ready_port,
             are_all_cut_off,
+            are_enough_ready: fully_ready > 0 && 3 * fully_ready >= conditions.len(),
             floating_ips: floating_ips.collect(),
             command: settings.command.clone().map(|path| AssignedCommand {
                 path,

@@ -42,6 +42,9 @@ pub struct Condition {
     /// Whether the node lacks so many backends that it leaves requests to other nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub is_cut_off: bool,
+    /// Whether the node is ready and lacks no service. Never set in a cluster without an entry point.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_fully_ready: bool,
 }
 
 /// A condition that keeps new tasks off a node while another node can take them.

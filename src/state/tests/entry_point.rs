@@ -202,3 +202,13 @@ fn nodes_learn_when_all_of_them_are_cut_off() {
         assert_eq!(assigned(&log, 1).are_all_cut_off, id == 2);
     }
 }
+
+#[test]
+fn nodes_learn_when_a_third_of_them_are_fully_ready() {
+    let mut log = cluster(4);
+    set(&mut log, json!({"ReadyPort": 8099})).unwrap();
+    for id in [1, 2] {
+        describe(&mut log, id, |it| it.condition.is_fully_ready = true);
+        assert_eq!(assigned(&log, 3).are_enough_ready, id == 2);
+    }
+}

@@ -12,7 +12,7 @@ use swarmr_net::probe::{DISCARD_PORT, Echo};
 use swarmr_spec::{NetworkId, NodeId};
 use swarmr_state::assignment::Assignment;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::readiness::Findings;
 use super::{Submitter, publish};
@@ -27,6 +27,8 @@ const PROBE_DEADLINE: Duration = Duration::from_millis(300);
 /// the probes. A later answer reverts that before an address moves.
 const EARLY_DEADLINE: Duration = Duration::from_millis(50);
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// Other nodes that cannot reach the same backends need this long to find and report that.
+const BLOCKED_AFTER: Duration = Duration::from_secs(10);
 /// Limits on the groups of backends that are probed in a round, and on the nodes of each.
 const GROUPS_MAX: usize = 8;
 const NODES_MAX: usize = 8;
@@ -38,6 +40,9 @@ pub(crate) enum Isolation {
     None,
     /// Some service is out of reach. Other nodes may be no better off, or requests may not need it.
     Partial,
+    /// The overlay to all backends of a route or published port is blocked, although their daemons
+    /// run. Other nodes may reach them.
+    Blocked,
     /// Requests fail here, and the fault is probably on this node's side.
     CutOff,
 }
@@ -139,6 +144,10 @@ impl Dependencies {
         let isolation = |group: &BackendGroup| match group.kind {
             GroupKind::Exposed if is_minority || serves_nothing => Isolation::CutOff,
             GroupKind::Internal if is_minority && reached <= 1 => Isolation::CutOff,
+            // Without a leader, what this node knows of the others' readiness may be outdated.
+            GroupKind::Exposed if !lacks_managers && group.nodes.is_disjoint(absent) => {
+                Isolation::Blocked
+            }
             GroupKind::Exposed | GroupKind::Internal => Isolation::Partial,
         };
         let doubtful = self.groups.iter().filter(|it| is_doubtful(it));
@@ -192,13 +201,15 @@ impl CutOffDetector {
     pub(crate) async fn run(mut self) {
         let mut absent_daemons = self.absent_daemons.subscribe();
         let mut was_doubtful = false;
+        let mut blocked_since = None;
         loop {
             let findings = self.findings.borrow_and_update().clone();
             let absent = absent_daemons.borrow_and_update().clone();
             let doubtful = findings
                 .as_ref()
                 .map(|it| it.dependencies.doubtful_groups(&absent));
-            let doubtful = doubtful.unwrap_or_default();
+            let mut doubtful = doubtful.unwrap_or_default();
+            defer_blocked(&mut doubtful, &mut blocked_since, Instant::now());
             let is_new = !std::mem::replace(&mut was_doubtful, !doubtful.is_empty());
             let reached = self.probe(&doubtful, is_new).await;
             let lost = doubtful.iter().zip(reached).filter(|(_, reached)| !reached);
@@ -261,6 +272,21 @@ impl CutOffDetector {
     }
 }
 
+/// Lets blocked groups count only as partial until some have been blocked for [`BLOCKED_AFTER`].
+fn defer_blocked(
+    groups: &mut [(&BackendGroup, Isolation)],
+    since: &mut Option<Instant>,
+    now: Instant,
+) {
+    let is_blocked = groups.iter().any(|(_, it)| *it == Isolation::Blocked);
+    *since = is_blocked.then(|| since.unwrap_or(now));
+    if since.is_some_and(|it| now - it < BLOCKED_AFTER) {
+        for (_, isolation) in groups.iter_mut().filter(|it| it.1 == Isolation::Blocked) {
+            *isolation = Isolation::Partial;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use swarmr_state::assignment::ManagerAddr;
@@ -300,12 +326,29 @@ mod tests {
     fn blocked_overlays_cut_off_only_the_smaller_side() {
         for (blocked, expected) in [
             (&[2, 3][..], Isolation::CutOff),
-            (&[2], Isolation::Partial),
+            (&[2], Isolation::Blocked),
             (&[3], Isolation::None),
         ] {
             let dependencies = dependencies(GroupKind::Exposed, 3, blocked);
             assert_eq!(isolation(&dependencies, &[]), expected, "{blocked:?}");
         }
+    }
+
+    #[test]
+    fn a_blocked_route_counts_once_other_nodes_could_have_reported_it() {
+        let dependencies = dependencies(GroupKind::Exposed, 3, &[2]);
+        let start = Instant::now();
+        let mut since = None;
+        for (now, expected) in [
+            (start, Isolation::Partial),
+            (start + BLOCKED_AFTER, Isolation::Blocked),
+        ] {
+            let mut groups = dependencies.doubtful_groups(&BTreeSet::new());
+            defer_blocked(&mut groups, &mut since, now);
+            assert_eq!(groups[0].1, expected);
+        }
+        defer_blocked(&mut [], &mut since, start);
+        assert_eq!(since, None);
     }
 
     #[test]

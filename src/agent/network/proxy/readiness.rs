@@ -54,6 +54,7 @@ pub(super) struct Findings {
     /// What follows from those of them that are broken on this host.
     isolation: Isolation,
     are_all_cut_off: bool,
+    are_enough_ready: bool,
     pub(super) dependencies: Dependencies,
 }
 
@@ -81,6 +82,7 @@ impl Findings {
         Some(Self {
             isolation,
             are_all_cut_off: entry_point.are_all_cut_off,
+            are_enough_ready: entry_point.are_enough_ready,
             has_networks: networks.all(|id| in_force.contains(&id) || !needed.contains(&id)),
             dependencies: Dependencies::of(assignment, exclusions),
         })
@@ -143,10 +145,15 @@ impl ReadinessMonitor {
             let is_cut_off = findings
                 .as_ref()
                 .is_some_and(|it| self.isolation(it) == Isolation::CutOff);
-            description.send_if_modified(|description| {
-                std::mem::replace(&mut description.condition.is_cut_off, is_cut_off) != is_cut_off
-            });
             let is_used = findings.is_some();
+            let is_fully_ready = is_used && *self.verdict.borrow() == Verdict::Ready;
+            description.send_if_modified(|description| {
+                let known = &mut description.condition;
+                let before = (known.is_cut_off, known.is_fully_ready);
+                known.is_cut_off = is_cut_off;
+                known.is_fully_ready = is_fully_ready;
+                before != (is_cut_off, is_fully_ready)
+            });
             tokio::select! {
                 Ok(()) = self.findings.changed() => {}
                 Ok(()) = is_shutting_down.changed(), if is_used => {}
@@ -171,7 +178,8 @@ impl ReadinessMonitor {
                 findings.dependencies.serves_locally && findings.isolation != Isolation::CutOff;
             match self.isolation(findings) {
                 Isolation::None => Verdict::Ready,
-                Isolation::Partial => Verdict::Degraded,
+                Isolation::Blocked if findings.are_enough_ready => Verdict::CutOff,
+                Isolation::Partial | Isolation::Blocked => Verdict::Degraded,
                 Isolation::CutOff if findings.are_all_cut_off && can_serve => Verdict::Degraded,
                 Isolation::CutOff => Verdict::CutOff,
             }
@@ -284,6 +292,27 @@ mod tests {
         assert_eq!(*start().0.verdict.borrow(), Verdict::Ready);
         monitor.set_started(false);
         assert_eq!(*start().0.verdict.borrow(), Verdict::Starting);
+    }
+
+    #[test]
+    fn a_node_with_a_blocked_route_withdraws_only_while_others_are_fully_ready() {
+        let (submitter, tracker) =
+            super::super::connect(None, watch::channel(Default::default()).1);
+        let isolation = watch::channel(Isolation::Blocked).1;
+        let mut monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, None);
+        monitor.set_started(true);
+        let mut assignment = routed(&["shop.test=80"]);
+        assignment.routing.entry_point.ready_port = Some(8099);
+        for (are_enough_ready, expected) in [(true, Verdict::CutOff), (false, Verdict::Degraded)] {
+            assignment.routing.entry_point.are_enough_ready = are_enough_ready;
+            let findings = Findings::of(
+                &assignment,
+                &Exclusions::default(),
+                &BTreeSet::new(),
+                &BTreeMap::new(),
+            );
+            assert_eq!(monitor.evaluate(&findings.unwrap()), expected);
+        }
     }
 
     #[test]
