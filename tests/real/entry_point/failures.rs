@@ -150,6 +150,45 @@ fn extended_a_taken_route_port_makes_a_node_unready() -> Result<()> {
 }
 
 #[test]
+fn extended_partial_faults_leave_one_holder_and_a_ready_node() -> Result<()> {
+    let hosts = hosts(3)?;
+    hosts.explain(check_partial_faults(&hosts))
+}
+
+fn check_partial_faults(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    form_with_one_manager(hosts)?;
+    create_service(manager, "--replicas 3")?;
+    let settings = format!("update --ready-port {READY_PORT} --floating-ip {address}");
+    swarmr(manager, &settings)?;
+    wait_for_status(manager, HEALTHY)?;
+
+    let holder = wait_for_holder(hosts, address)?;
+    let others = Vec::from_iter(hosts.iter().filter(|it| it.name() != holder.name()));
+    for (host, peer) in [(holder, others[0]), (others[0], holder)] {
+        let rule = format!("iptables -I INPUT -s {} -p 112 -j DROP", peer.address());
+        host.sh(&rule)?.ok()?;
+    }
+    eventually("the third node takes over", WAIT_LIMIT, || {
+        let holders = holders(hosts, address.into())?;
+        let names = Vec::from_iter(holders.iter().map(|it| it.name()));
+        ensure!(names == [others[1].name()], "{names:?}");
+        Ok(())
+    })?;
+
+    hosts.each(|host| host.kill_daemon())?;
+    for host in [&hosts[1], &hosts[2]] {
+        host.sh("nft flush ruleset")?.ok()?;
+        wait_for_ready_status(hosts, host, 503)?;
+    }
+    wait_for_ready_status(hosts, manager, 200)?;
+    hosts[1].start_daemon(&[])?;
+    wait_for_ready_status(hosts, &hosts[1], 200)
+}
+
+#[test]
 fn extended_the_command_leaves_the_provider_at_the_holder() -> Result<()> {
     let hosts = hosts(2)?;
     hosts.explain(check_command(&hosts))
