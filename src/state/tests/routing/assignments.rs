@@ -352,7 +352,7 @@ fn a_renamed_service_keeps_its_port_and_certificate_until_its_release_succeeds()
         rolls_back: true,
         stops_task: false,
     };
-    for (verdict, winner) in [(ReleaseVerdict::Converged, "new"), (rollback, "old")] {
+    let renaming = || {
         let mut cluster = CheckedCluster::new();
         create_secret(&mut cluster.log, 1, "old", "old");
         create_secret(&mut cluster.log, 2, "new", "new");
@@ -362,16 +362,25 @@ fn a_renamed_service_keeps_its_port_and_certificate_until_its_release_succeeds()
         assert_served_by(&mut cluster, "old");
         cluster.log.running(2, 1, 1);
         assert_served_by(&mut cluster, "old");
-
-        let mut labelled = web("new");
-        labelled.labels.insert("team".to_owned(), "web".to_owned());
-        accepted(update_spec(&mut cluster.log, 1, labelled));
+        cluster
+    };
+    for (verdict, winner) in [(ReleaseVerdict::Converged, "new"), (rollback, "old")] {
+        let mut cluster = renaming();
         let third = publishing(in_stack("third", &[]), 8080, PublishMode::Ingress);
         refused(cluster.log.create(3, third), "8080");
 
         finish_release(&mut cluster.log, verdict);
         assert_served_by(&mut cluster, winner);
     }
+
+    // A manual change supersedes the release, which leaves both services.
+    let mut cluster = renaming();
+    let mut labelled = web("new");
+    labelled.labels.insert("team".to_owned(), "web".to_owned());
+    accepted(update_spec(&mut cluster.log, 1, labelled));
+    assert!(cluster.log.state.active_release("shop").is_none());
+    cluster.sessions.sync(&cluster.log.state);
+    assert_eq!(cluster.log.state.published_ports().len(), 1);
 }
 
 #[test]
