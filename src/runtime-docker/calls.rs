@@ -36,6 +36,7 @@ use swarmr_state::LocalNetwork;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
@@ -48,6 +49,11 @@ use crate::{
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
 /// Maximum size of a metrics response, enough for thousands of metrics.
 const SCRAPE_BYTES_MAX: usize = 4 << 20;
+/// The engine's error text for a container that another request is removing.
+const BEING_REMOVED: &str = "is already in progress";
+/// How long to wait for that request before asking again, and how often.
+const REMOVAL_WAIT: Duration = Duration::from_millis(100);
+const REMOVAL_WAITS_MAX: u32 = 100;
 
 #[async_trait]
 impl Runtime for Docker {
@@ -177,12 +183,22 @@ impl Runtime for Docker {
 
     async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
         let client = self.client().await?;
-        let options = RemoveContainerOptionsBuilder::default().v(true).build();
-        client
-            .bollard
-            .remove_container(container, Some(options))
-            .await
-            .map_err(|error| runtime_error(Call::Container, error))
+        let mut waits = 0;
+        loop {
+            let options = RemoveContainerOptionsBuilder::default().v(true).build();
+            let removed = client.bollard.remove_container(container, Some(options));
+            match (removed.await).map_err(|error| runtime_error(Call::Container, error)) {
+                // The removals of a task and of its volume both remove the task's containers.
+                Err(RuntimeError::Refused(why))
+                    if why.contains(BEING_REMOVED) && waits < REMOVAL_WAITS_MAX =>
+                {
+                    waits += 1;
+                    sleep(REMOVAL_WAIT).await;
+                }
+                Err(RuntimeError::NoSuchContainer(_)) if waits > 0 => return Ok(()),
+                result => return result,
+            }
+        }
     }
 
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {

@@ -13,6 +13,7 @@ mod settled;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ const PAUSE_FACTOR: u32 = 10;
 /// The longest pause of a follower. It can become the leader without a change of the state.
 const FOLLOWER_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Delay before the nodes are asked again to delete a volume.
+/// The longest delay before the nodes are asked again to delete a volume. It doubles from `RETRY_DELAY`,
+/// because a release that is installed again cannot create its claim until the old one is gone.
 const VOLUME_RETRY: Duration = Duration::from_secs(30);
 /// Maximum number of documents in one log entry, and of their bytes.
 const BATCH: usize = 128;
@@ -44,6 +46,12 @@ const SETTLED_ENTRIES_MAX: u64 = 1_000;
 const CHECKED_DOCUMENTS_MAX: usize = 200;
 
 const ACTIVITY: &str = "maintaining Kubernetes objects";
+
+/// The next attempt to delete a volume.
+struct VolumeRetry {
+    due: Instant,
+    delay: Duration,
+}
 
 /// Creates the built-in objects, for which the requests of a listener wait.
 pub(crate) async fn prepare(api: Arc<Api>) {
@@ -118,7 +126,7 @@ async fn run_while_enabled(api: &Api) {
 /// Runs one pass. Returns the pause before the next one, and how long that may wait for a change.
 async fn run_leader_pass(
     api: &Api,
-    volumes_tried: &mut BTreeMap<String, Instant>,
+    volumes_tried: &mut BTreeMap<String, VolumeRetry>,
     settled: &mut Option<Settled>,
     settled_services: &mut Option<Arc<State>>,
 ) -> (Duration, Duration) {
@@ -179,13 +187,19 @@ async fn run_leader_pass(
             }
         }
     }
-    volumes_tried.retain(|_, at| at.elapsed() < VOLUME_RETRY);
+    let mut tried = mem::take(volumes_tried);
     for claim in pass.unused_claims {
-        wake_after = wake_after.min(VOLUME_RETRY);
-        if !volumes_tried.contains_key(&claim.content.uid) {
-            volumes_tried.insert(claim.content.uid.clone(), Instant::now());
-            claims::remove_volume(api, &claim).await;
-        }
+        let retry = match tried.remove(&claim.content.uid) {
+            Some(retry) if Instant::now() < retry.due => retry,
+            previous => {
+                claims::remove_volume(api, &claim).await;
+                let delay = previous.map_or(RETRY_DELAY, |it| VOLUME_RETRY.min(it.delay * 2));
+                let due = Instant::now() + delay;
+                VolumeRetry { due, delay }
+            }
+        };
+        wake_after = wake_after.min(retry.due.saturating_duration_since(Instant::now()));
+        volumes_tried.insert(claim.content.uid.clone(), retry);
     }
     api.context
         .control

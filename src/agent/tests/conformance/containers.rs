@@ -14,6 +14,7 @@ conformance!(
     an_engine_describes_itself,
     a_container_is_created_started_stopped_and_removed,
     repeated_operations_are_idempotent,
+    simultaneous_removals_both_end_without_the_container,
     duplicate_container_name_is_rejected,
     exit_code_is_reported,
     container_ignoring_its_stop_signal_is_killed,
@@ -72,6 +73,20 @@ async fn repeated_operations_are_idempotent(subject: &EngineUnderTest) {
     })
     .await;
     subject.remove(&id).await;
+}
+
+async fn simultaneous_removals_both_end_without_the_container(subject: &EngineUnderTest) {
+    let (_, desired) = subject.want(subject.serve);
+    let id = subject.runtime.create(&desired).await.unwrap();
+    let remove = async || {
+        let removed = subject.runtime.remove(&id).await;
+        assert!(
+            matches!(removed, Ok(()) | Err(RuntimeError::NoSuchContainer(_))),
+            "{removed:?}"
+        );
+        assert!(subject.runtime.inspect(&id).await.unwrap().is_none());
+    };
+    tokio::join!(remove(), remove());
 }
 
 async fn duplicate_container_name_is_rejected(subject: &EngineUnderTest) {
