@@ -1,6 +1,6 @@
 //! Ingresses and their classes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use swarmr_kube_model::k8s;
@@ -10,7 +10,7 @@ use swarmr_state::{DocumentKey, Feature, State};
 
 use super::annotations::Settings;
 use super::certificates;
-use super::routes::{Routes, missing_backend};
+use super::routes::{Routes, addresses, missing_backend};
 use super::scope::Scope;
 use super::service::update_routes;
 use crate::fields;
@@ -44,23 +44,38 @@ fn has_own_class(ingress: &Value, find_class: impl FnOnce(&str) -> Option<Value>
     }
 }
 
-/// Returns the built-in proxy's Ingresses in `state` that lack a Service or its port, with a description.
-/// The classes come from `cluster`, because a restricted state has none. It parses every Ingress.
+/// Returns the built-in proxy's Ingresses in `state` that lack a Service or its port, or have a path of an
+/// older one, with a description. The classes come from `cluster`, because a restricted state has none.
+/// It parses every Ingress.
 pub fn broken_ingresses(state: &State, cluster: &State) -> Vec<(DocumentKey, String)> {
     let find_class = |name: &str| {
         let key = DocumentKey::new(Kind::IngressClass.key(), "", name);
         cluster.document(&key).map(|class| class.json())
     };
     let mut broken = Vec::new();
-    for document in state.documents(Kind::Ingress.key(), None) {
-        let ingress = document.json();
-        if let Some(problem) = missing_backend(state, &ingress)
-            && has_own_class(&ingress, find_class)
-        {
-            let what = format!("Ingress {} {problem}", document.key.path());
-            broken.push((document.key.clone(), what));
+    let mut owners = BTreeMap::new();
+    let mut documents = Vec::from_iter(state.documents(Kind::Ingress.key(), None));
+    documents.sort_by_key(|it| it.meta.created_at);
+    for document in documents {
+        let (key, ingress) = (&document.key, document.json());
+        if !has_own_class(&ingress, find_class) {
+            continue;
+        }
+        let mut problem = missing_backend(state, &ingress);
+        for address in addresses(state, &ingress) {
+            let owner = owners.entry((&key.namespace, address.clone()));
+            let owner = *owner.or_insert(&key.name);
+            if problem.is_none() && *owner != key.name {
+                problem = Some(format!(
+                    "does not serve {address}, because Ingress {owner} does"
+                ));
+            }
+        }
+        if let Some(problem) = problem {
+            broken.push((key.clone(), format!("Ingress {} {problem}", key.path())));
         }
     }
+    broken.sort();
     broken
 }
 
@@ -98,11 +113,17 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let routes = Routes::of(lowering, &namespace, &scope);
     if lowering.object.is_some() {
         let name = lowering.name.clone();
-        let errors = routes.errors_of(&name);
+        let stored = lowering.stored().map(|it| it.json());
+        let stored = stored.filter(|it| is_served(lowering, it));
+        let held = stored.map(|it| addresses(lowering.state, &it));
+        let errors = routes.errors_of(&name, &held.unwrap_or_default());
         if !errors.is_empty() {
             return Err(lowering.invalid(errors));
         }
         lowering.lowered.warnings.extend(routes.warnings_of(&name));
+        for notice in routes.notices_of(&name) {
+            lowering.notice(notice);
+        }
         let served = lowering.object.filter(|it| is_served(lowering, it));
         for notice in served
             .into_iter()
@@ -142,7 +163,7 @@ pub(crate) fn class_changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             .filter(|(key, _)| key.namespace == *namespace)
         {
             // These were not checked while they belonged to another controller.
-            let mut errors = routes.errors_of(&key.name);
+            let mut errors = routes.errors_of(&key.name, &addresses(lowering.state, ingress));
             errors.extend(
                 fields::check(Kind::Ingress, ingress, None)
                     .err()

@@ -24,6 +24,8 @@ use crate::problems;
 
 /// The paths at which solvers, such as cert-manager's, answer ACME's HTTP-01 challenges.
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+/// The annotation by which Helm marks the objects of a release.
+const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 /// The fields of a route that come from annotations, and that validation may refuse.
 const ANNOTATED_FIELDS: [&str; 5] = [
     ".Allow",
@@ -36,6 +38,8 @@ const ANNOTATED_FIELDS: [&str; 5] = [
 /// One path of an Ingress, or its default backend for one host.
 struct Entry {
     ingress: String,
+    /// The Helm release of the Ingress.
+    release: Option<String>,
     /// The path of its field in the Ingress.
     field: String,
     service: String,
@@ -51,6 +55,19 @@ struct Entry {
 }
 
 impl Entry {
+    /// Helm creates a renamed Ingress before it deletes the old one, so those of one release may
+    /// overlap. Anyone can claim a release, so a write must not take a path that it has not `held`.
+    fn conflicts_with(&self, other: &Self, held: &BTreeSet<String>) -> bool {
+        let may_overlap = || {
+            (self.release.is_some() && self.release == other.release)
+                && (self.hidden_by.is_some() || held.contains(&self.route.address()))
+        };
+        self.ingress != other.ingress
+            && self.route.host == other.route.host
+            && self.route.address() == other.route.address()
+            && !may_overlap()
+    }
+
     /// Returns the port that the Service declares for it, and the number to which requests go.
     fn port_in<'a>(
         &self,
@@ -96,17 +113,23 @@ impl Entry {
     }
 }
 
-pub(super) struct Routes(Vec<Entry>);
+pub(super) struct Routes {
+    entries: Vec<Entry>,
+    /// How many of the first entries are paths. The others only fill gaps, so they have no conflicts.
+    paths: usize,
+}
 
 impl Routes {
     /// The result is right only for the Services in `scope`, and for the Ingress that is written.
     pub(super) fn of(lowering: &mut Lowering<'_>, namespace: &str, scope: &Scope) -> Self {
         let mut ingresses = scope.ingresses(lowering, namespace);
         ingresses.retain(|it| ingress::is_served(lowering, it));
-        // The Ingress that is being written comes last, so it is the one that has the conflicts.
-        let is_written =
-            |it: &Value| lowering.resource.kind == Kind::Ingress && name_of(it) == lowering.name;
-        ingresses.sort_by_key(is_written);
+        // The oldest Ingress serves a path that several have. One that is being created comes last.
+        ingresses.sort_by_cached_key(|it| {
+            let key = DocumentKey::new(Kind::Ingress.key(), namespace, name_of(it));
+            let created = lowering.state.document(&key).map(|it| it.meta.created_at);
+            (created.is_none(), created, key.name)
+        });
         let mut owners = BTreeMap::new();
         let mut entries = Vec::new();
         let level = lowering.state.level();
@@ -119,7 +142,7 @@ impl Routes {
                 .or_insert_with(|| entry.ingress.clone());
             entries.push(entry);
         }
-        // What is not a conflict must come out the same for every write.
+        let paths = entries.len();
         ingresses.sort_by(|a, b| name_of(a).cmp(name_of(b)));
         let sorted = || ingresses.iter().map(k8s::Ingress::new);
         for entry in sorted().flat_map(fallbacks) {
@@ -153,11 +176,11 @@ impl Routes {
                 route.redirect = Some(false);
             }
         }
-        Self(entries)
+        Self { entries, paths }
     }
 
     fn served(&self) -> impl Iterator<Item = &Entry> {
-        self.0.iter().filter(|it| it.hidden_by.is_none())
+        self.entries.iter().filter(|it| it.hidden_by.is_none())
     }
 
     pub(super) fn targets_service(&self, service: &str) -> bool {
@@ -170,9 +193,9 @@ impl Routes {
     }
 
     pub(super) fn warnings_of(&self, ingress: &str) -> Vec<String> {
-        let own = self.0.iter().filter(|entry| entry.ingress == ingress);
+        let own = self.entries.iter().filter(|entry| entry.ingress == ingress);
         let warnings = own.filter_map(|entry| match entry.deviation {
-            _ if entry.hidden_by.is_some() => Some(format!(
+            _ if entry.hidden_by.as_deref() == Some(ingress) => Some(format!(
                 "{}: ignored, because another path already serves {}; remove one of the two",
                 entry.field,
                 entry.route.address()
@@ -183,13 +206,34 @@ impl Routes {
         warnings.collect()
     }
 
-    /// Validates the routes of one Ingress, whether or not their Services exist.
-    pub(super) fn errors_of(&self, ingress: &str) -> Vec<FieldError> {
+    /// Describes the paths of one Ingress that wait for an older one to go. These are no warnings,
+    /// because those are stored, and would outlast the older Ingress.
+    pub(super) fn notices_of(&self, ingress: &str) -> Vec<String> {
+        let own = self.entries.iter().filter(|entry| entry.ingress == ingress);
+        let notices = own.filter_map(|entry| {
+            let older = entry.hidden_by.as_ref().filter(|it| *it != ingress)?;
+            Some(format!(
+                "{}: Ingress {older} serves {} for as long as it has that path",
+                entry.field,
+                entry.route.address()
+            ))
+        });
+        notices.collect()
+    }
+
+    /// Validates the routes of one Ingress, whether or not their Services exist. `held` are the
+    /// addresses that it had before the write.
+    pub(super) fn errors_of(&self, ingress: &str, held: &BTreeSet<String>) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        for entry in self.0.iter().filter(|it| it.ingress == ingress) {
-            if let Some(other) = entry.hidden_by.as_ref().filter(|it| *it != ingress) {
+        let paths = &self.entries[..self.paths];
+        let entries = self.entries.iter().enumerate();
+        for (index, entry) in entries.filter(|(_, it)| it.ingress == ingress) {
+            if index < paths.len()
+                && let Some(other) = paths.iter().find(|it| entry.conflicts_with(it, held))
+            {
                 let why = format!(
-                    "Ingress {other} already serves {}; remove one of the two",
+                    "Ingress {} already serves {}; remove one of the two",
+                    other.ingress,
                     entry.route.address()
                 );
                 errors.push(FieldError::forbidden(entry.field.as_str(), why));
@@ -294,6 +338,12 @@ pub(super) fn missing_backend(state: &State, ingress: &Value) -> Option<String> 
     })
 }
 
+/// Returns the hosts and paths that an Ingress lists.
+pub(super) fn addresses(state: &State, ingress: &Value) -> BTreeSet<String> {
+    let entries = rewritten_paths(k8s::Ingress::new(ingress), state.level());
+    entries.iter().map(|it| it.route.address()).collect()
+}
+
 /// Returns the port at an external name. Such a Service need not declare the ports that are given by number.
 fn external_port(declared: Option<k8s::ServicePort<'_>>, wanted: &PortRef) -> Option<u16> {
     match (declared, wanted) {
@@ -323,6 +373,7 @@ fn entry(
         (route.forward_auth.as_ref()).and_then(|_| Settings::of(ingress).auth_namespace);
     Entry {
         ingress: ingress.metadata().name().to_owned(),
+        release: (ingress.metadata().annotations().find(HELM_RELEASE)).map(str::to_owned),
         field,
         service: backend.service().name().to_owned(),
         port: checked(wanted.number())

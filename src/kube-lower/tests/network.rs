@@ -313,6 +313,44 @@ fn the_ingresses_of_a_host_share_its_certificate_and_not_its_paths() {
 }
 
 #[test]
+fn a_helm_release_renames_its_ingress_by_creating_the_new_one_first() {
+    let of = |release: &str, name: &str| {
+        let metadata = json!({"annotations": {"meta.helm.sh/release-name": release}});
+        ingress(name, "/", name, json!({"metadata": metadata}))
+    };
+    for [old, new] in [["api", "web"], ["web", "api"]] {
+        let mut cluster = Cluster::new();
+        for name in [old, new] {
+            cluster.create(Kind::Service, service(name, json!({})));
+        }
+        let served = |cluster: &Cluster| [old, new].map(|it| cluster.routes(it).len());
+        let broken = |cluster: &Cluster| crate::broken_ingresses(&cluster.state, &cluster.state);
+        cluster.create(Kind::Ingress, of("shop", old));
+        let refusal = cluster.refusal(Kind::Ingress, of("other", new));
+        assert_has(&refusal, &["422", "already serves"]);
+
+        let created = cluster.create(Kind::Ingress, of("shop", new));
+        assert_eq!((created.warnings.len(), created.notices.len()), (0, 1));
+        assert_eq!(served(&cluster), [1, 0]);
+        cluster.create(Kind::Ingress, of("shop", old));
+        assert_eq!(served(&cluster), [1, 0]);
+        assert_eq!(broken(&cluster)[0].0.name, new);
+
+        cluster.delete(Kind::Ingress, old);
+        assert_eq!(served(&cluster), [0, 1]);
+        assert!(broken(&cluster).is_empty());
+
+        let below = |name: &str| {
+            let metadata = of("shop", name)["metadata"].clone();
+            ingress(name, "/a", name, json!({"metadata": metadata}))
+        };
+        cluster.create(Kind::Ingress, below(old));
+        let takeover = cluster.refusal(Kind::Ingress, below(new));
+        assert_has(&takeover, &["422", "already serves"]);
+    }
+}
+
+#[test]
 fn a_default_backend_takes_the_remaining_requests() {
     let mut cluster = Cluster::new();
     for name in ["web", "rest"] {

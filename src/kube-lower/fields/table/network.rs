@@ -80,7 +80,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("IngressRule", "host http", &[]),
     fields("HTTPIngressRuleValue", "paths", &[]),
     fields("HTTPIngressPath", "backend", &[
-        note("path pathType", "the type `ImplementationSpecific` means `Prefix`. Regular expressions other than [prefixes](routes.md#annotations-of-ingresses) are refused, and so is a path that another Ingress has"),
+        note("path pathType", "the type `ImplementationSpecific` means `Prefix`. Regular expressions other than [prefixes](routes.md#annotations-of-ingresses) are refused, and so is a path that another Ingress has, except within one Helm release"),
     ]),
     fields("IngressBackend", "service", &[refuse("resource", Set, "only Services can be backends; use service")]),
     fields("IngressServiceBackend", "name port", &[]),
