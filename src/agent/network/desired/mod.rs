@@ -26,6 +26,7 @@ use swarmr_net::tunnel::{DEVICE, PrivateKey};
 use swarmr_spec::NodeId;
 use swarmr_spec::engine_network::bridge_name;
 use swarmr_spec::extension::ProxyProtocol;
+use swarmr_spec::namespace::short_name;
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 use swarmr_spec::service::Protocol;
 use swarmr_spec::subnet6::Subnet6;
@@ -301,6 +302,39 @@ pub(crate) fn serving_addresses(
     best.into_iter().map(|endpoint| endpoint.address).collect()
 }
 
+/// Returns whether a task is starting or not ready, and still there.
+pub(crate) fn is_starting(endpoint: &NetworkEndpoint, exclusions: &Exclusions) -> bool {
+    let is_unready = endpoint.serving && exclusions.unready.contains(&endpoint.task);
+    (endpoint.starting || is_unready)
+        && !exclusions.dead.contains(&endpoint.task)
+        && peer_failure(endpoint, exclusions) != Some(PeerFailure::Gone)
+}
+
+/// Returns the tasks that a service's name leads to. A host name reaches a task before it serves, so
+/// that the members of a quorum can meet, and that also holds if the service has the same name. DNS
+/// still answers with the VIP, because a client such as nginx keeps the first address that it gets.
+pub(crate) fn named_addresses(service: &NetworkService, exclusions: &Exclusions) -> Vec<Ipv4Addr> {
+    let serving = serving_addresses(service, exclusions);
+    if !serving.is_empty() || service.wakes || service.is_workload {
+        return serving;
+    }
+    let own = [
+        service.name.as_str(),
+        short_name(&service.namespace, &service.name),
+    ];
+    let is_service_name = |hostname: &str| {
+        let aliases = service.aliases.iter().map(String::as_str);
+        aliases
+            .chain(own)
+            .any(|it| it.eq_ignore_ascii_case(hostname))
+    };
+    let endpoints = service.endpoints.iter();
+    endpoints
+        .filter(|it| is_starting(it, exclusions) && is_service_name(&it.hostname))
+        .map(|it| it.address)
+        .collect()
+}
+
 fn vips<'a>(
     network: &'a AssignedNetwork,
     local_node: NodeId,
@@ -311,7 +345,7 @@ fn vips<'a>(
             name: format!("{} on {}", service.name, network.name),
             address: service.virtual_address?,
             backends: backend_selection::select_backends(
-                serving_addresses(service, exclusions),
+                named_addresses(service, exclusions),
                 service,
                 local_node,
             ),

@@ -12,7 +12,7 @@ use swarmr_state::assignment::{
 };
 
 use crate::network::desired::selectors::serving_members;
-use crate::network::desired::{peer_failure, serving_addresses};
+use crate::network::desired::{is_starting, named_addresses, serving_addresses};
 use crate::network::gossip_health::{Exclusions, PeerFailure};
 
 /// Services and selector services on one network.
@@ -80,14 +80,13 @@ impl Records {
         for service in &group.services {
             let names = naming.names(&service.name, &service.namespace, &service.aliases);
             let serving = serving_addresses(service, exclusions);
-            records.add_service(service, &names, &serving);
+            let named = (service.virtual_address)
+                .map_or_else(|| named_addresses(service, exclusions), |vip| vec![vip]);
+            records.add_service(service, &names, &named, &serving);
             let serving: BTreeSet<Ipv4Addr> = serving.into_iter().collect();
             for endpoint in &service.endpoints {
                 let serves = serving.contains(&endpoint.address);
-                let is_unready = endpoint.serving && exclusions.unready.contains(&endpoint.task);
-                let starts = (endpoint.starting || is_unready)
-                    && !exclusions.dead.contains(&endpoint.task)
-                    && peer_failure(endpoint, exclusions) != Some(PeerFailure::Gone);
+                let starts = is_starting(endpoint, exclusions);
                 let served_names = if serves { &names[..] } else { &[] };
                 for name in records.add_task(service, endpoint, served_names, naming) {
                     let candidates = tasks.entry(name.to_ascii_lowercase()).or_default();
@@ -122,19 +121,19 @@ impl Records {
         &mut self,
         service: &NetworkService,
         names: &[Cow<'_, str>],
+        addresses: &[Ipv4Addr],
         serving: &[Ipv4Addr],
     ) {
-        let vip = service.virtual_address.as_ref();
         for name in names {
             // Several services may share an alias, which then resolves to all of them.
-            self.add(name, vip.map_or(serving, std::slice::from_ref));
+            self.add(name, addresses);
             self.add(&format!("tasks.{name}"), serving);
             for port in &service.ports {
                 self.add_served(name, (&port.name, port.target, port.protocol), &[]);
             }
         }
-        if let Some(vip) = vip {
-            self.pointers.insert((*vip).into(), service.name.clone());
+        if let Some(vip) = service.virtual_address {
+            self.pointers.insert(vip.into(), service.name.clone());
         }
     }
 

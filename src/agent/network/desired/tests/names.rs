@@ -134,6 +134,29 @@ fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
 }
 
 #[test]
+fn a_host_name_that_is_also_its_services_name_leads_to_a_starting_task() {
+    let mut assignment = assignment();
+    let endpoints = &mut assignment.networks[0].services[0].endpoints;
+    endpoints[2].hostname = "WWW".to_owned();
+    endpoints[2].starting = true;
+    let desired = desired_state_of(&assignment);
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 21), ip(1, 22)]);
+
+    for endpoint in &mut assignment.networks[0].services[0].endpoints {
+        endpoint.serving = false;
+        endpoint.starting = true;
+    }
+    let desired = desired_state_of(&assignment);
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 23)]);
+    assert_eq!(names(&desired, 0, "www"), Some(addresses(1, &[100])));
+    assert_eq!(names(&desired, 0, "tasks.www"), Some(Vec::new()));
+
+    assignment.networks[0].services[0].virtual_address = None;
+    let desired = desired_state_of(&assignment);
+    assert_eq!(names(&desired, 0, "www"), Some(addresses(1, &[23])));
+}
+
+#[test]
 fn stacks_that_share_an_alias_each_get_their_own_service() {
     let member = |stack: &str, last| NetworkService {
         aliases: vec!["db".to_owned()],
