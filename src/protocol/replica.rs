@@ -1,6 +1,6 @@
 //! The messages with which the holder of a replica pulls a snapshot from the volumes' node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{Nanos, Timestamp};
@@ -17,14 +17,18 @@ pub struct ReplicaRequest {
     /// The newest version of the `volume` crate's rounds that the holder understands.
     #[serde(default)]
     pub protocol_version: u32,
+    /// The volumes whose replica has files. `None` if the holder does not know
+    /// [`OfferedSnapshot::emptied`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nonempty: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaReply {
     /// The snapshot is still being taken. Another reply follows.
     Preparing,
-    /// One round in the format of the `volume` crate follows for each volume, in the order of
-    /// their names.
+    /// One round in the format of the `volume` crate follows for each volume that is not emptied, in
+    /// the order of their names.
     Accepted(OfferedSnapshot),
     Refused(String),
 }
@@ -35,6 +39,9 @@ pub struct OfferedSnapshot {
     /// How long the containers were paused for it.
     pub pause: Nanos,
     pub volumes: BTreeMap<String, ReplicatedVolume>,
+    /// The volumes that have become empty. The holder keeps their previous content.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub emptied: BTreeSet<String>,
 }
 
 /// What is needed, besides its files, to create a volume from a replica. Holders also store it.

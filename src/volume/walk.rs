@@ -126,6 +126,16 @@ pub(crate) fn data_bytes(root: &Inode, proceed: &mut dyn FnMut() -> Result<()>) 
     Ok(total)
 }
 
+/// Counts the root and all directory entries below it.
+pub fn count_entries(root: &Path) -> Result<u64> {
+    let mut count = 0;
+    walk(&Inode::root(root)?, &mut |_| {
+        count += 1;
+        Ok(())
+    })?;
+    Ok(count)
+}
+
 /// Whether the directory has no entries.
 pub fn is_empty(root: &Path) -> Result<bool> {
     let mut entries = std::fs::read_dir(root).context("open the directory", root.display())?;

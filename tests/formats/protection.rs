@@ -317,6 +317,7 @@ fn protection_formats_are_compatible_with_releases() {
         epoch: 7,
         sync_request: 8,
         protocol_version: 0,
+        nonempty: None,
     };
     check_sample(&mut group, "request", &request);
     let request = ReplicaRequest {
@@ -324,18 +325,29 @@ fn protection_formats_are_compatible_with_releases() {
         ..request
     };
     check_sample(&mut group, "request-with-version", &request);
+    let request = ReplicaRequest {
+        nonempty: Some([volume()].into()),
+        ..request
+    };
+    check_sample(&mut group, "request-with-nonempty", &request);
     let replicated = ReplicatedVolume {
         identity: Some(11),
         ..ReplicatedVolume::default()
     };
+    let offered = OfferedSnapshot {
+        taken_at: SNAPSHOT_AT,
+        pause: Nanos::from_millis(50),
+        volumes: [(volume(), replicated)].into(),
+        emptied: [].into(),
+    };
     let replies = [
         ReplicaReply::Preparing,
-        ReplicaReply::Accepted(OfferedSnapshot {
-            taken_at: SNAPSHOT_AT,
-            pause: Nanos::from_millis(50),
-            volumes: [(volume(), replicated)].into(),
-        }),
+        ReplicaReply::Accepted(offered.clone()),
         ReplicaReply::Refused("a reason".to_owned()),
+        ReplicaReply::Accepted(OfferedSnapshot {
+            emptied: [volume()].into(),
+            ..offered
+        }),
     ];
     check_all_variants(
         &mut group,

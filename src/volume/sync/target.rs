@@ -58,6 +58,11 @@ impl Target {
         self.digest = None;
     }
 
+    /// Returns what [`count_entries`](crate::count_entries) would have after the last round.
+    pub fn entries(&self) -> u64 {
+        self.index.records.len() as u64
+    }
+
     /// Takes the hashes of the files whose blocks `mirror` has just shared from the tree of `other`
     /// into this one, so that they are not read again.
     pub fn inherit_hashes(&mut self, other: &Self, mirror: &Mirror) {

@@ -61,6 +61,12 @@ enum ReplicaError {
         "the source node offered other volumes than were requested, or some with mount options"
     )]
     WrongVolumes,
+    #[error(
+        "volume {0} is empty, which may mean that its data was lost, so its replica keeps the earlier \
+         content while the other volumes are updated; if it is meant to be empty, create any file in \
+         it, or turn its policy off"
+    )]
+    Emptied(String),
     #[error("waiting for other replicas that this node is receiving")]
     Busy,
     #[error(transparent)]
@@ -83,6 +89,16 @@ enum ReplicaError {
          a backup"
     )]
     Disturbed(String),
+    #[error(
+        "the replica of volume {volume} has lost {lost} of its files since it was received: fail over to \
+         another node, or restore a backup. The remaining files are in {}",
+        .tree.display()
+    )]
+    Damaged {
+        volume: String,
+        lost: u64,
+        tree: PathBuf,
+    },
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::store::{Generation, Store, promotable, rename_durably};
 use super::{CopyError, DesiredReplicas, ReplicaError, Volumes, on_blocking_thread};
-use crate::volumes::{Purpose, data_directory};
+use crate::volumes::{Purpose, blocking, data_directory};
 
 /// How long a task waits for a promotion before it reports that as its reason.
 const TASK_WAIT: Duration = Duration::from_secs(1);
@@ -150,6 +150,9 @@ impl Volumes {
         } else {
             ReplicaError::NoGeneration(promotion.snapshot_at)
         })?;
+        for name in &pending {
+            check_complete(&generation, name).await?;
+        }
         // Managers learn in one report that the volumes exist and are current.
         let _listing_guard = self.listing.lock().await;
         for name in pending {
@@ -242,6 +245,24 @@ impl Volumes {
         self.with_store(move |store| store.discard(&content))
             .await?;
         Ok(create_directory(root).await?)
+    }
+}
+
+/// Checks that nothing has deleted files of a replica since the round that verified it.
+async fn check_complete(generation: &Generation, name: &str) -> Result<(), ReplicaError> {
+    let tree = generation.trees.get(name);
+    let Some((tree, expected)) = tree.zip(generation.manifest.entries.get(name)) else {
+        return Ok(());
+    };
+    let root = tree.clone();
+    let found = blocking::run(move |_| swarmr_volume::count_entries(&root)).await?;
+    match expected.saturating_sub(found) {
+        0 => Ok(()),
+        lost => Err(ReplicaError::Damaged {
+            volume: name.to_owned(),
+            lost,
+            tree: tree.clone(),
+        }),
     }
 }
 

@@ -368,21 +368,31 @@ impl Puller {
         if !offered.volumes.keys().eq(receivers.keys()) || !offered.volumes.values().all(is_plain) {
             return Err(ReplicaError::WrongVolumes);
         }
+        let emptied = offered.emptied;
+        let error = emptied.first().cloned().map(ReplicaError::Emptied);
         let receiving = blocking::run(move |waiter| {
             let mut stream = waiter.stream(stream);
             let mut bytes = 0;
-            for Receiver { spare, tree, .. } in receivers.values_mut() {
-                bytes += spare.receive(tree, &mut stream, &waiter)?;
+            let mut entries = BTreeMap::new();
+            for (name, Receiver { spare, tree, .. }) in &mut receivers {
+                let received = if emptied.contains(name) {
+                    spare.keep_previous(tree, &waiter)?
+                } else {
+                    spare.receive(tree, &mut stream, &waiter)?
+                };
+                bytes += received.bytes;
+                entries.insert(name.clone(), received.entries);
             }
-            Ok((receivers, bytes))
+            Ok((receivers, bytes, entries))
         });
-        let (mut receivers, bytes_sent) = receiving.await?;
+        let (mut receivers, bytes_sent, entries) = receiving.await?;
 
         let manifest = Manifest {
             snapshot_at: offered.taken_at,
             epoch: replication.epoch,
             oldest_valid_epoch: replication.oldest_valid_epoch,
             volumes: offered.volumes,
+            entries,
             promoted_for: None,
         };
         let commit = move |store: &Store| {
@@ -397,7 +407,7 @@ impl Puller {
         tracing::debug!(volumes = ?self.key.volumes, bytes_sent, "received a replica");
         Ok(RoundResult {
             sync_request: replication.sync_request,
-            error: None,
+            error: error.map(|error| error.to_string()),
             is_holder_at_fault: false,
             bytes_sent,
             pause: offered.pause,
@@ -436,6 +446,27 @@ impl Puller {
         data_directory(&volume).ok()
     }
 
+    /// Returns the volumes that have files in their newest tree, if that is still valid.
+    async fn nonempty_volumes(
+        &self,
+        replication: &AssignedReplication,
+    ) -> Result<BTreeSet<String>, ReplicaError> {
+        let names = self.key.volumes.clone();
+        let load = move |store: &Store| store.generations_of(&names);
+        let generations = self.volumes.with_store(load).await?;
+        let mut nonempty = BTreeSet::new();
+        for name in &self.key.volumes {
+            let newest = generations.iter().find(|it| it.covers([name]));
+            let valid = newest.filter(|it| it.is_valid_for(replication));
+            if let Some(tree) = valid.and_then(|it| it.trees.get(name))
+                && !swarmr_volume::is_empty(tree)?
+            {
+                nonempty.insert(name.clone());
+            }
+        }
+        Ok(nonempty)
+    }
+
     /// Asks the source for a snapshot. Returns the stream that carries its files.
     async fn request(
         &self,
@@ -452,6 +483,7 @@ impl Puller {
             epoch: self.key.epoch,
             sync_request: replication.sync_request,
             protocol_version: swarmr_volume::sync::PROTOCOL_VERSION,
+            nonempty: Some(self.nonempty_volumes(replication).await?),
         };
         let mut stream = within_reply_timeout(async {
             let mut stream = connection.open_duplex().await.map_err(io::Error::other)?;
@@ -482,8 +514,7 @@ pub(super) fn reportable_snapshot(
     let recorded = replication
         .recorded_snapshot
         .filter(|at| promotable(complete.clone(), *at).is_some());
-    let epochs = replication.oldest_valid_epoch..=replication.epoch;
-    let valid = complete.find(|it| epochs.contains(&it.manifest.epoch));
+    let valid = complete.find(|it| it.is_valid_for(replication));
     valid.map(|it| it.manifest.snapshot_at).or(recorded)
 }
 

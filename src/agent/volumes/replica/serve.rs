@@ -1,7 +1,7 @@
 //! The source node's side of replication. It takes a snapshot for each request of a holder that its
 //! own assignment names, and sends what differs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use swarmr_io::framing;
 use swarmr_net::quic::{Connection, Duplex};
 use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
 use swarmr_spec::{Nanos, NodeId};
-use swarmr_state::objects::protection::AssignedReplication;
+use swarmr_state::objects::protection::{AssignedReplication, SnapshotGroup};
 use swarmr_volume::sync::{Round, Source};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -84,6 +84,7 @@ fn is_running(sender: &Arc<Mutex<Sender>>) -> bool {
 struct PreparedRound {
     snapshot: Snapshot,
     sender: OwnedMutexGuard<Sender>,
+    emptied: BTreeSet<String>,
 }
 
 impl Volumes {
@@ -115,19 +116,14 @@ impl Volumes {
 
     async fn serve_snapshot(self: Arc<Self>, holder: NodeId, mut stream: Duplex) {
         let received = timeout(REQUEST_TIMEOUT, framing::receive(&mut stream)).await;
-        let Ok(Ok(ReplicaRequest {
-            volumes,
-            epoch,
-            sync_request,
-            protocol_version,
-        })) = received
-        else {
+        let Ok(Ok::<ReplicaRequest, _>(request)) = received else {
             return;
         };
+        let volumes = request.volumes.clone();
         let key = SenderKey { holder, volumes };
         let find = |desired: &Option<Arc<DesiredReplicas>>| {
             let assigned = key.find(desired.as_ref()?)?;
-            (assigned.epoch == epoch && assigned.sync_request >= sync_request)
+            (assigned.epoch == request.epoch && assigned.sync_request >= request.sync_request)
                 .then(|| assigned.clone())
         };
         let mut changes = self.replicas.desired.subscribe();
@@ -150,7 +146,7 @@ impl Volumes {
         tokio::select! {
             () = withdrawn => {}
             () = interrupted => {}
-            sent = self.send_snapshot(&key, &replication, protocol_version, stream) => if let Err(error) = sent {
+            sent = self.send_snapshot(&key, &replication, &request, stream) => if let Err(error) = sent {
                 tracing::warn!(volumes = ?key.volumes, %holder, %error, "cannot send a replica");
             }
         }
@@ -160,11 +156,11 @@ impl Volumes {
         self: &Arc<Self>,
         key: &SenderKey,
         replication: &AssignedReplication,
-        protocol_version: u32,
+        request: &ReplicaRequest,
         mut stream: Duplex,
     ) -> swarmr_volume::Result<()> {
         use swarmr_volume::Error::Stream;
-        let mut preparing = pin!(self.prepare_round(key, replication));
+        let mut preparing = pin!(self.prepare_round(key, replication, request));
         let prepared = loop {
             if let Ok(prepared) = timeout(PREPARING_INTERVAL, &mut preparing).await {
                 break prepared;
@@ -179,8 +175,10 @@ impl Volumes {
                 return framing::send(&mut stream, &refusal).await.map_err(Stream);
             }
         };
-        let offered = self.describe_snapshot(&round.snapshot, &key.volumes);
-        let names: Vec<String> = offered.volumes.keys().cloned().collect();
+        let offered = self.describe_snapshot(&round, &key.volumes);
+        let mut names: Vec<String> = offered.volumes.keys().cloned().collect();
+        names.retain(|name| !offered.emptied.contains(name));
+        let protocol_version = request.protocol_version;
         let sent = framing::send(&mut stream, &ReplicaReply::Accepted(offered)).await;
         sent.map_err(Stream)?;
         blocking::run(move |waiter| {
@@ -207,6 +205,7 @@ impl Volumes {
         self: &Arc<Self>,
         key: &SenderKey,
         replication: &AssignedReplication,
+        request: &ReplicaRequest,
     ) -> Result<PreparedRound, SnapshotError> {
         let senders = &self.replicas.senders.assigned;
         let sender = senders.lock().entry(key.clone()).or_default().clone();
@@ -222,10 +221,16 @@ impl Volumes {
             .snapshot(&replication.group, SnapshotUse::Replication, max_age)
             .await?;
         sender.served = due;
-        Ok(PreparedRound { snapshot, sender })
+        let emptied = emptied_volumes(&snapshot, &replication.group, request)?;
+        Ok(PreparedRound {
+            snapshot,
+            sender,
+            emptied,
+        })
     }
 
-    fn describe_snapshot(&self, snapshot: &Snapshot, names: &[String]) -> OfferedSnapshot {
+    fn describe_snapshot(&self, round: &PreparedRound, names: &[String]) -> OfferedSnapshot {
+        let snapshot = &round.snapshot;
         let volumes = names.iter().filter_map(|name| {
             let volume = snapshot.volume(name)?;
             let described = ReplicatedVolume {
@@ -240,6 +245,28 @@ impl Volumes {
             taken_at: snapshot.taken_at(),
             pause: Nanos(i64::try_from(snapshot.pause().as_nanos()).unwrap_or(i64::MAX)),
             volumes: volumes.collect(),
+            emptied: round.emptied.clone(),
         }
     }
+}
+
+/// Returns the volumes whose empty snapshot would replace files on the holder. Fails if the holder
+/// cannot keep those and update the rest.
+fn emptied_volumes(
+    snapshot: &Snapshot,
+    group: &SnapshotGroup,
+    request: &ReplicaRequest,
+) -> Result<BTreeSet<String>, SnapshotError> {
+    let mut emptied = BTreeSet::new();
+    for name in &group.volumes {
+        if group.may_be_empty.contains(name) || !snapshot.is_empty(name)? {
+            continue;
+        }
+        match &request.nonempty {
+            Some(nonempty) => emptied.extend(nonempty.get(name).cloned()),
+            None if snapshot.had_content(name) => return Err(SnapshotError::Empty(name.clone())),
+            None => {}
+        }
+    }
+    Ok(emptied)
 }

@@ -1,6 +1,7 @@
 //! Brings one volume's spare tree up to date: first from a local tree, and then from the source.
 //! All calls block.
 
+use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -28,6 +29,14 @@ pub(super) struct Spare {
     /// Whether the tree was mirrored since the last generation. Mirroring it again would undo what a
     /// failed round has received.
     is_seeded: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Received {
+    /// The file content that arrived.
+    pub(super) bytes: u64,
+    /// The size of the whole tree, by [`swarmr_volume::count_entries`].
+    pub(super) entries: u64,
 }
 
 impl Default for Spare {
@@ -61,20 +70,36 @@ impl Spare {
         Ok(())
     }
 
-    /// Runs one round, and returns the number of bytes of file content that arrived. On success the
-    /// tree is verified and flushed.
+    /// Runs one round. On success the tree is verified and flushed.
     pub(super) fn receive(
         &mut self,
         tree: &SpareTree,
         stream: impl Read + Write,
         waiter: &Waiter,
-    ) -> Result<u64> {
+    ) -> Result<Received> {
         let mut guard = WriteGuard::new(&tree.path, waiter);
         let target = &mut self.targets[0];
         target.expect_changes();
         target.scrub(SCRUB_PERIOD);
         let summary = target.receive(&tree.path, stream, &mut |_| guard.check())?;
-        Ok(summary.bytes)
+        Ok(Received {
+            bytes: summary.bytes,
+            entries: target.entries(),
+        })
+    }
+
+    /// Takes the place of a round: makes the tree equal to the newest generation, and flushes it.
+    pub(super) fn keep_previous(&mut self, tree: &SpareTree, waiter: &Waiter) -> Result<Received> {
+        let base = tree.base.as_deref();
+        let base = base.ok_or_else(|| Error::Stream(ErrorKind::NotFound.into()))?;
+        let mut guard = WriteGuard::new(&tree.path, waiter);
+        self.mirror.copy(base, &tree.path, &mut || guard.check())?;
+        let root = File::open(&tree.path).map_err(Error::Stream)?;
+        rustix::fs::syncfs(root).map_err(|error| Error::Stream(error.into()))?;
+        Ok(Received {
+            bytes: 0,
+            entries: swarmr_volume::count_entries(&tree.path)?,
+        })
     }
 
     /// Notes that the tree has become the newest generation.

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::replica::ReplicatedVolume;
 use swarmr_spec::Timestamp;
+use swarmr_state::objects::protection::AssignedReplication;
 
 use crate::volumes::trash::sync_parent;
 
@@ -40,6 +41,9 @@ pub(super) struct Manifest {
     pub(super) epoch: u64,
     pub(super) oldest_valid_epoch: u64,
     pub(super) volumes: BTreeMap<String, ReplicatedVolume>,
+    /// The number of entries in each volume's tree, which a promotion checks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) entries: BTreeMap<String, u64>,
     /// The log index of the failover for which this generation was chosen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) promoted_for: Option<u64>,
@@ -79,6 +83,11 @@ impl Generation {
 
     pub(super) fn identity(&self, volume: &str) -> Option<u64> {
         self.manifest.volumes.get(volume)?.identity
+    }
+
+    /// Returns whether this belongs to the data that `replication` copies.
+    pub(super) fn is_valid_for(&self, replication: &AssignedReplication) -> bool {
+        (replication.oldest_valid_epoch..=replication.epoch).contains(&self.manifest.epoch)
     }
 
     /// Returns whether this is a later state of the same data as `earlier`. Otherwise the volume was

@@ -33,6 +33,7 @@ fn manifest(snapshot_at: i64) -> Manifest {
         epoch: EPOCH,
         oldest_valid_epoch: EPOCH,
         volumes: GROUP.map(|name| (name.to_owned(), volume.clone())).into(),
+        entries: BTreeMap::new(),
         promoted_for: None,
     }
 }
@@ -397,6 +398,27 @@ async fn no_task_starts_on_a_volume_that_cannot_be_promoted() {
 }
 
 #[tokio::test]
+async fn a_replica_that_has_lost_a_file_is_not_promoted() {
+    let [node] = nodes();
+    let store = node.store().await;
+    let counted = Manifest {
+        entries: GROUP.map(|name| (name.to_owned(), 2)).into(),
+        ..manifest(1)
+    };
+    add(&store, &counted, None);
+    let file = store.generations().unwrap()[0].trees["logs"].join("file");
+    fs::remove_file(&file).unwrap();
+    node.maintain(&failover(&node, 1)).await;
+    let reason = check_mounts(&node).await.unwrap_err();
+    assert!(reason.contains("logs has lost 1 of its files"), "{reason}");
+    assert_eq!(node.volume("data").await, None);
+
+    fs::write(&file, "1").unwrap();
+    node.maintain(&failover(&node, 1)).await;
+    node.assert_promoted("1").await;
+}
+
+#[tokio::test]
 async fn a_replica_that_the_state_does_not_list_goes_to_the_trash() {
     let [source, holder] = nodes();
     let store = holder.store().await;
@@ -444,6 +466,13 @@ impl Pair {
             data: source.volume("data").await.unwrap().mountpoint,
             source,
             holder,
+        }
+    }
+
+    async fn empty(&self, volume: &str) {
+        let root = self.source.volume(volume).await.unwrap().mountpoint;
+        for name in ["file", "table"] {
+            fs::remove_file(root.join(name)).unwrap();
         }
     }
 
@@ -500,14 +529,49 @@ async fn only_changed_blocks_travel_and_a_failed_round_keeps_the_replica() {
     let expected = fs::read(pair.data.join("table")).unwrap();
     let recorded = pair.replication.recorded_snapshot;
 
-    for name in ["file", "table"] {
-        fs::remove_file(pair.data.join(name)).unwrap();
+    for name in GROUP {
+        pair.empty(name).await;
     }
     let error = pair.sync().await.unwrap_err();
     assert!(error.contains("empty"), "{error}");
     assert_eq!(pair.replication.recorded_snapshot, recorded);
     let tree = pair.holder.volumes.replica_tree("data").await.unwrap();
     assert_eq!(fs::read(tree.join("table")).unwrap(), expected);
+}
+
+#[tokio::test]
+async fn an_emptied_volume_keeps_its_replica_while_the_others_are_updated() {
+    let mut pair = Pair::start().await;
+    let holder = pair.holder.volumes.clone();
+    let replicated = async |name| read(&holder.replica_tree(name).await.unwrap());
+    pair.sync().await.unwrap();
+    pair.empty("logs").await;
+    for content in ["second", "third", "fourth"] {
+        let recorded = pair.replication.recorded_snapshot;
+        fs::write(pair.data.join("file"), content).unwrap();
+        let error = pair.sync().await.unwrap_err();
+        assert!(error.contains("logs is empty"), "{error}");
+        assert!(pair.replication.recorded_snapshot > recorded);
+        assert_eq!(replicated("data").await, content);
+        assert_eq!(replicated("logs").await, "first");
+    }
+
+    let logs = pair.source.volume("logs").await.unwrap().mountpoint;
+    fs::write(logs.join("file"), "refilled").unwrap();
+    pair.sync().await.unwrap();
+    assert_eq!(replicated("logs").await, "refilled");
+}
+
+#[tokio::test]
+async fn a_round_records_the_entries_that_a_promotion_counts() {
+    let mut pair = Pair::start().await;
+    fs::create_dir(pair.data.join("directory")).unwrap();
+    fs::hard_link(pair.data.join("file"), pair.data.join("directory/link")).unwrap();
+    pair.sync().await.unwrap();
+    let generation = pair.holder.store().await.generations().unwrap().remove(0);
+    assert_eq!(generation.manifest.entries["data"], 5);
+    let counted = swarmr_volume::count_entries(&generation.trees["data"]);
+    assert_eq!(counted.unwrap(), 5);
 }
 
 #[tokio::test]

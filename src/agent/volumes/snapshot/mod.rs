@@ -178,6 +178,15 @@ impl Snapshot {
             .is_some_and(|position| self.paths[position].had_content())
     }
 
+    pub(super) fn is_empty(&self, volume: &str) -> Result<bool, SnapshotError> {
+        let root = self.root(volume);
+        let root = root.ok_or_else(|| CopyError::Missing(volume.to_owned()))?;
+        swarmr_volume::is_empty(root).map_err(|error| SnapshotError::Copy {
+            volume: volume.to_owned(),
+            error,
+        })
+    }
+
     fn position(&self, volume: &str) -> Option<usize> {
         let mut origins = self.capture.origins.iter();
         origins.position(|origin| origin.volume.name == volume)
@@ -334,8 +343,7 @@ impl Volumes {
             self.check_not_moving(name)?;
             let volume = self.runtime.inspect_volume(name).await?;
             let volume = volume.ok_or_else(|| CopyError::Missing(name.clone()))?;
-            let mut paths = Paths::new(name, data_directory(&volume)?, usage);
-            paths.may_be_empty = group.may_be_empty.contains(name);
+            let paths = Paths::new(name, data_directory(&volume)?, usage);
             let binding = self.assigned(name).and_then(|assigned| assigned.binding);
             if binding.as_ref().is_some_and(|it| it.node != self.node) {
                 return Err(CopyError::Outdated(name.clone()).into());

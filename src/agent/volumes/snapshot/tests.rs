@@ -122,7 +122,6 @@ async fn missing_and_emptied_volumes_are_refused() {
     assert!(refusal(&["spool"]).await.contains("spool is empty"));
     let data = create_with_file(&node, "data").await;
     drop(take(&node, &["data", "spool"], LONG).await.unwrap());
-    create_with_file(&node, "spool").await;
     fs::remove_file(data.join("file")).unwrap();
     assert!(refusal(&["data", "spool"]).await.contains("data is empty"));
 }

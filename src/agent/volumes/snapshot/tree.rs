@@ -40,7 +40,6 @@ pub(super) struct Paths {
     volume: String,
     pub(super) data: PathBuf,
     usage: SnapshotUse,
-    pub(super) may_be_empty: bool,
     /// Contains only `root`.
     directory: PathBuf,
     pub(super) root: PathBuf,
@@ -155,7 +154,6 @@ impl Paths {
             directory,
             data,
             usage,
-            may_be_empty: false,
         }
     }
 
@@ -214,8 +212,8 @@ impl Paths {
     }
 }
 
-/// A replica fails if all its volumes are empty, or one that had content. A backup can leave such a
-/// volume out, so it fails here only if that leaves nothing.
+/// Replicas and backups leave out a volume that has become empty, so a snapshot fails only if that
+/// leaves nothing.
 pub(super) fn check_volumes_have_content(group: &[Paths]) -> Result<(), SnapshotError> {
     check_content(group, |paths| &paths.data)
 }
@@ -236,8 +234,6 @@ fn check_content(group: &[Paths], tree: fn(&Paths) -> &PathBuf) -> Result<(), Sn
             }
         } else if paths.usage == SnapshotUse::Backup {
             has_useful_volume |= !paths.had_content();
-        } else if paths.had_content() && !paths.may_be_empty {
-            return Err(SnapshotError::Empty(paths.volume.clone()));
         }
     }
     match group.first() {
