@@ -17,9 +17,9 @@ const DEFAULTS: [(&str, &str); 5] = [
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct DaemonOption {
-    pub(super) flag: &'static str,
-    value: Option<String>,
+pub(crate) struct DaemonOption {
+    pub(crate) flag: &'static str,
+    pub(crate) value: Option<String>,
 }
 
 impl DaemonOption {
@@ -34,7 +34,7 @@ impl DaemonOption {
     }
 
     /// Whether a process was started with this option. Both lists are separated by NUL, as in `/proc`.
-    pub(super) fn is_set(&self, arguments: &str, environment: &str) -> bool {
+    pub(crate) fn is_set(&self, arguments: &str, environment: &str) -> bool {
         let has =
             |list: &str, entry: String| format!("\0{list}\0").contains(&format!("\0{entry}\0"));
         let flag = self.flag;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use swarmr_client::ClientError;
 use tokio::time::Instant;
 
-use self::daemon_options::DaemonOption;
+pub(crate) use self::daemon_options::DaemonOption;
 use self::unit::{UNIT, Units};
 use super::check::{self, Requirements};
 use super::state_dir;
@@ -108,6 +108,13 @@ pub(crate) fn options_for_another_host(global: &Global, machine: &MachineFlags) 
     options.iter().flat_map(DaemonOption::words).collect()
 }
 
+/// Returns the options that the user expects of a daemon even if it is already running.
+pub(crate) fn required_options(global: &Global, machine: &MachineFlags) -> Vec<DaemonOption> {
+    let mut options = daemon_options::changed(global, machine);
+    options.retain(|option| !option.is_also_for_clients());
+    options
+}
+
 /// Returns the path options that this command lacks to mean the host's daemon: the running one,
 /// or else that of the unit.
 pub(crate) async fn missing_paths(
@@ -165,8 +172,7 @@ async fn apply_to_running(
     global: &Global,
     machine: &MachineFlags,
 ) -> Result<(), Failure> {
-    let mut missing = daemon_options::changed(global, machine);
-    missing.retain(|option| !option.is_also_for_clients());
+    let mut missing = required_options(global, machine);
     if missing.is_empty() {
         return Ok(());
     }

@@ -22,6 +22,9 @@ pub(crate) struct Facts {
     /// The installed ones of those that the plan asks about.
     pub(super) programs: BTreeSet<String>,
     pub(super) has_systemd: bool,
+    /// Those of the unit's daemon, separated by NUL. Empty if it is not running.
+    pub(super) daemon_arguments: String,
+    pub(super) daemon_environment: String,
     pub(super) has_engine_socket: bool,
     pub(super) has_engine_settings: bool,
     /// Whether the state directory belongs to a member of a cluster.
@@ -72,6 +75,8 @@ impl Facts {
                 Some(("distribution", name)) => name.clone_into(&mut facts.distribution),
                 Some(("program", name)) => facts.programs.extend([name.to_owned()]),
                 Some(("has", "systemd")) => facts.has_systemd = true,
+                Some(("daemon-argument", word)) => facts.daemon_arguments.extend([word, "\0"]),
+                Some(("daemon-variable", word)) => facts.daemon_environment.extend([word, "\0"]),
                 Some(("has", "engine-socket")) => facts.has_engine_socket = true,
                 Some(("has", "engine-settings")) => facts.has_engine_settings = true,
                 Some(("has", "cluster-state")) => facts.has_cluster_state = true,

@@ -18,6 +18,11 @@ for program in apt-get dnf dockerd ip keepalived modprobe nft swarmr; do
     if command -v "$program" >/dev/null; then echo "program $program"; fi
 done
 if [ -d /run/systemd/system ]; then echo "has systemd"; fi
+daemon=$(systemctl show --property MainPID --value swarmr.service 2>/dev/null)
+if [ "${daemon:-0}" != 0 ]; then
+    tr '\0' '\n' <"/proc/$daemon/cmdline" | prefix daemon-argument
+    tr '\0' '\n' <"/proc/$daemon/environ" | grep '^SWARMR_' | prefix daemon-variable
+fi
 if [ -S "$1" ] && ! refuses "$1"; then echo "has engine-socket"; fi
 if [ -e /etc/docker/daemon.json ]; then echo "has engine-settings"; fi
 if [ -e "$2/node/settings.json" ]; then echo "has cluster-state"; fi

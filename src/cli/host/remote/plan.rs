@@ -10,6 +10,7 @@ use super::facts::{Facts, Interface};
 use super::firewall;
 use super::shell::{Staged, quote};
 use crate::host::artifact::{Architecture, Artifact, Kind};
+use crate::host::launch::DaemonOption;
 use crate::output::failure::{Exit, Failure};
 
 pub(crate) const DEFAULT_VXLAN_PORT: u16 = 4789;
@@ -37,6 +38,7 @@ pub(crate) struct Goal {
     /// Whether the user named the artifacts.
     pub(crate) has_chosen_artifacts: bool,
     pub(crate) engine: EngineChoice,
+    pub(crate) daemon_options: Vec<DaemonOption>,
     pub(crate) opens_firewall: bool,
     pub(crate) advertise_addr: String,
     pub(crate) listen_addr: String,
@@ -105,6 +107,12 @@ pub(super) enum PlanError {
          \"systemctl start swarmr\", or remove the state with \"swarmr uninstall --force\""
     )]
     DaemonStopped,
+    #[error(
+        "it is already in the cluster, and its daemon runs without this {0}; change that in \
+         /etc/systemd/system/swarmr.service.d/daemon-options.conf there and restart the daemon, or \
+         give the option only to new hosts, with \"swarmr node add\""
+    )]
+    OtherOptions(String),
     #[error("its architecture is {0}, and swarmr can be installed only on amd64 and arm64")]
     Unsupported(String),
     #[error("there is no swarmr for {0} here; name a release file for it with --artifact")]
@@ -219,6 +227,8 @@ fn plan_host(
         if goal.vxlan_port != DEFAULT_VXLAN_PORT {
             plan.resolved_checks.push("UDP port 4789");
         }
+    } else {
+        check_daemon_options(goal, facts, &mut plan)?;
     }
     install_keepalived(goal, facts, &mut plan);
     plan.changes.extend(install_restic(goal, facts));
@@ -231,6 +241,24 @@ fn plan_host(
     peers.dedup();
     firewall::plan(goal, facts, &peers, &mut plan)?;
     Ok(plan)
+}
+
+/// Setup does not restart a member's daemon, so it cannot give it other options.
+fn check_daemon_options(goal: &Goal, facts: &Facts, plan: &mut HostPlan) -> Result<(), PlanError> {
+    let options = goal.daemon_options.iter();
+    let missing =
+        options.filter(|it| !it.is_set(&facts.daemon_arguments, &facts.daemon_environment));
+    let flags = Vec::from_iter(missing.map(|it| it.flag)).join(", ");
+    if flags.is_empty() {
+        return Ok(());
+    }
+    if !facts.daemon_arguments.is_empty() {
+        return Err(PlanError::OtherOptions(flags));
+    }
+    plan.warnings.push(format!(
+        "it is already in the cluster, and systemd does not run its daemon; if that lacks {flags}, restart it yourself"
+    ));
+    Ok(())
 }
 
 fn entry(goal: &Goal, index: usize, facts: &Facts) -> Result<Option<Entry>, PlanError> {

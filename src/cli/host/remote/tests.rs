@@ -10,6 +10,7 @@ use swarmr_spec::Role;
 use super::facts::Facts;
 use super::plan::{EngineChoice, Entry, Goal, HostPlan, after_apt_update, missing_managers, plan};
 use crate::host::artifact::{Architecture, Artifact, Kind};
+use crate::host::launch::DaemonOption;
 
 const DEBIAN: &str = "machine x86_64\ndistribution debian\nprogram apt-get\nprogram ip\nprogram modprobe\nhas systemd\n";
 const EQUIPPED: &str =
@@ -27,6 +28,7 @@ fn goal() -> Goal {
         artifacts: vec![artifact(Kind::Program, Architecture::Amd64)],
         has_chosen_artifacts: false,
         engine: EngineChoice::Default,
+        daemon_options: Vec::new(),
         opens_firewall: false,
         advertise_addr: String::new(),
         listen_addr: "0.0.0.0:2377".to_owned(),
@@ -117,6 +119,30 @@ fn a_second_run_does_only_what_is_left() {
     hosts[0].membership = Some(cluster("a"));
     hosts[1].membership = Some(cluster("a"));
     assert_eq!(entries(&goal, &hosts), [None, None, manager, worker]);
+}
+
+#[test]
+fn a_member_must_already_run_with_the_daemon_options() {
+    let mut goal = goal();
+    goal.cluster = Some(cluster("a"));
+    goal.daemon_options = vec![DaemonOption {
+        flag: "--metrics",
+        value: Some("127.0.0.1:9100".to_owned()),
+    }];
+    let warnings = |daemon: &str| {
+        let mut member = host(1, &[DEBIAN, EQUIPPED, daemon]);
+        member.membership = Some(cluster("a"));
+        plans(&goal, &[member]).map(|plans| plans[0].warnings.join("\n"))
+    };
+    for daemon in [
+        "daemon-argument --metrics\ndaemon-argument 127.0.0.1:9100\n",
+        "daemon-argument daemon\ndaemon-variable SWARMR_METRICS=127.0.0.1:9100\n",
+    ] {
+        assert_eq!(warnings(daemon).unwrap(), "");
+    }
+    let error = warnings("daemon-argument daemon\n").unwrap_err();
+    assert!(error.contains("without this --metrics"), "{error}");
+    assert!(warnings("").unwrap().contains("lacks --metrics"));
 }
 
 #[test]

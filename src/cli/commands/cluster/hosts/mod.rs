@@ -19,6 +19,7 @@ use crate::connect::context::Context;
 use crate::connect::options::{DEFAULT_ENGINE, Global, MachineFlags};
 use crate::connect::{docker_context, endpoint};
 use crate::host::artifact::Artifact;
+use crate::host::launch;
 use crate::host::remote::plan::{DEFAULT_VXLAN_PORT, EngineChoice, Entry, Goal, missing_managers};
 use crate::output::failure::{Exit, Failure};
 
@@ -92,7 +93,7 @@ pub(super) async fn init(
     let cluster = hosts.first_as_manager().cloned();
     let mut spec = cluster.as_ref().map(spec_of).unwrap_or_default();
     settings.apply(&mut spec)?;
-    let mut goal = goal(request, artifacts, &spec, cluster);
+    let mut goal = goal(global, request, artifacts, &spec, cluster);
     goal.grants_access = true;
     let has_enough = |cluster: &SwarmInfo| cluster.managers >= MANAGERS as u64;
     let needs_managers = request.hosts.len() >= MANAGERS
@@ -157,7 +158,7 @@ pub(crate) async fn add(context: &Context, global: &Global, args: &AddArgs) -> R
     }
     let nodes = context.call(api::nodes::list()).await?;
     let cluster = context.swarm_info().await?;
-    let mut goal = goal(&request, artifacts, &swarm.spec, Some(cluster));
+    let mut goal = goal(global, &request, artifacts, &swarm.spec, Some(cluster));
     goal.node_addresses = Vec::from_iter(nodes.iter().filter_map(|it| it.status.addr.parse().ok()));
     if args.role == Role::Manager {
         goal.managers = args.hosts.len();
@@ -199,6 +200,7 @@ fn spec_of(info: &SwarmInfo) -> ClusterSpec {
 
 /// Returns a goal in which all new nodes are workers.
 fn goal(
+    global: &Global,
     request: &Request<'_>,
     artifacts: Vec<Artifact>,
     spec: &ClusterSpec,
@@ -223,6 +225,7 @@ fn goal(
         artifacts,
         has_chosen_artifacts: !request.ssh.artifact.is_empty(),
         engine,
+        daemon_options: launch::required_options(global, request.machine),
         opens_firewall: request.ssh.open_firewall,
         advertise_addr: addresses.advertise_addr.clone(),
         listen_addr: addresses.listen_addr.clone(),
