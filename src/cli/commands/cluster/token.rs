@@ -8,7 +8,7 @@ use swarmr_spec::Role;
 use super::get_swarm;
 use crate::commands::values;
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};
 
 #[derive(Debug, Args)]
@@ -113,10 +113,12 @@ pub(super) async fn join_info_for_node(
 }
 
 fn token(swarm: &Swarm, role: Role) -> Result<String, Failure> {
-    let tokens = swarm
-        .join_tokens
-        .as_ref()
-        .ok_or_else(|| Failure::error("permission denied: join tokens require the admin role"))?;
+    let tokens = swarm.join_tokens.as_ref().ok_or_else(|| {
+        Failure::new(
+            Exit::Denied,
+            "permission denied: join tokens require the admin role",
+        )
+    })?;
     Ok(match role {
         Role::Worker => tokens.worker.clone(),
         Role::Manager => tokens.manager.clone(),
