@@ -103,6 +103,12 @@ fn extended_replicas_and_renamed_services_see_the_same_files() {
 }
 
 #[test]
+fn extended_a_replica_is_updated_beside_an_emptied_volume() {
+    let steps = parse_script("EmptySibling").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
 fn overlapping_and_interrupted_commands_leave_one_release() {
     check_overlaps(Engine::Fake);
 }
@@ -234,6 +240,15 @@ mod real {
         let successes = harness.successes.into_inner().unwrap();
         assert_eq!(successes.get(&Action::FlushAddresses), Some(&1));
         assert_eq!(successes.get(&Action::DeleteBridge), Some(&3));
+    }
+
+    #[test]
+    fn extended_every_node_serves_after_its_firewall_is_flushed() {
+        let harness = Harness::new(Engine::Docker);
+        let script = "Serve; FlushFirewall h2; ExpectService; Kill h3; FlushFirewall h3; Settle";
+        assert!(harness.passes("the script", &parse_script(script).unwrap()));
+        let successes = harness.successes.into_inner().unwrap();
+        assert_eq!(successes.get(&Action::FlushFirewall), Some(&2));
     }
 
     #[test]

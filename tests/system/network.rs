@@ -100,6 +100,17 @@ impl Run {
         self.command_within(host, &script, WAIT_LIMIT).map(drop)
     }
 
+    /// Does what the reload of a host's firewall does, but keeps the test's own tables.
+    pub(super) fn flush_firewall(&mut self, host: usize) -> Result<()> {
+        if self.cluster.engine == Engine::Fake || !self.has_front || !self.has_engine(host) {
+            return Ok(());
+        }
+        let script = "iptables -w -F && iptables -w -t nat -F && \
+                      nft list tables | grep ' swarmr' | sed 's/^/delete /' | nft -f -";
+        self.is_undisturbed = false;
+        self.command_within(host, script, WAIT_LIMIT).map(drop)
+    }
+
     /// Waits until every node serves the route and the port. Meanwhile, the status must not be healthy.
     pub(super) fn check_serving(&mut self) -> Result<()> {
         if !self.has_front {

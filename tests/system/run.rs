@@ -239,6 +239,7 @@ impl Run {
             DeployShared => self.deploy_shared(),
             RestoreShared => self.restore_shared(&node),
             RenameWriter => self.rename_writer(),
+            EmptySibling => self.empty_sibling(),
 
             Replicate => self.replicate(workload, 2),
             StopReplicating => self.update_volume(workload, "--replicate off"),
@@ -317,6 +318,7 @@ impl Run {
             DeleteBridge => self.damage_bridge(host, "link delete"),
             FlushAddresses => self.damage_bridge(host, "address flush"),
             FlushRoutes => self.damage_bridge(host, "route flush"),
+            FlushFirewall => self.flush_firewall(host),
             ExpectService => self.check_serving(),
             Throttle => (0..HOSTS).try_for_each(|host| self.inject(Fault::Throttled, host)),
             LowStateDisk => self.lower_state_disk(),

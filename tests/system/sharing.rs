@@ -1,4 +1,5 @@
-//! Volumes that several tasks use: replicas at the same time, or a service and its renamed successor.
+//! Volumes that several tasks use: replicas at the same time, a service and its renamed successor, or
+//! the tasks before and after a failover.
 //!
 //! Each step has a stack of its own, whose volume holds one file that every task must see.
 
@@ -78,6 +79,36 @@ impl Run {
         album.check_visible(1)?;
         album.remove()
     }
+
+    /// Checks that a volume is still replicated after another one of its task has become empty.
+    pub(super) fn empty_sibling(&mut self) -> Result<()> {
+        let mut album = Album::new(self)?;
+        album.write_compose_file("web", 1)?;
+        album.succeed(DEPLOY_STACK)?;
+        album.succeed("swarmr service update -q --mount-add src=NAME_spool,dst=/spool NAME_web")?;
+        let host = album.task_hosts()?.pop().context(Violation::FalseSuccess)?;
+        let job = format!("../../{}_spool/_data/job", album.name);
+        album.in_volume(host, &format!("touch photo {job}"))?.ok()?;
+        album.succeed(
+            "for volume in photos spool; do \
+             swarmr volume update NAME_$volume --replicate every=1h,max-pause=9s || exit; \
+             done; swarmr volume sync NAME_photos",
+        )?;
+        album.in_volume(host, &format!("rm {job}"))?.ok()?;
+        album.upload()?;
+        let sync = album.command("swarmr volume sync NAME_photos")?;
+        if !sync.stderr.contains("spool is empty") {
+            return Err(Violation::FalseSuccess).context(sync.to_string());
+        }
+        album.succeed("swarmr volume failover --yes --force NAME_photos")?;
+        eventually("the old task stops", WAIT_LIMIT, || {
+            ensure!(!album.task_hosts()?.contains(&host), "it runs");
+            Ok(())
+        })?;
+        album.check_visible(1)?;
+        album.remove()?;
+        album.purge("spool")
+    }
 }
 
 impl<'a> Album<'a> {
@@ -128,7 +159,11 @@ impl<'a> Album<'a> {
 
     fn remove(&mut self) -> Result<()> {
         self.succeed("swarmr stack rm NAME")?;
-        let purge = format!("swarmr volume rm --purge {}", self.volume());
+        self.purge("photos")
+    }
+
+    fn purge(&self, volume: &str) -> Result<()> {
+        let purge = format!("swarmr volume rm --purge {}_{volume}", self.name);
         eventually("the volume is removed", WAIT_LIMIT, || {
             self.run.cluster.run(&purge, WAIT_LIMIT)?.ok().map(drop)
         })

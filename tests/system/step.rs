@@ -63,6 +63,7 @@ actions! {
     DeployShared: Cluster, 2;
     RestoreShared: Host, 3;
     RenameWriter: Cluster, 2;
+    EmptySibling: Cluster, 2;
 
     /// Keeps two replicas, which are updated beside the following steps.
     Replicate: Workload, 3;
@@ -161,6 +162,8 @@ actions! {
     DeleteBridge: Host, 3;
     FlushAddresses: Host, 3;
     FlushRoutes: Host, 3;
+    /// Deletes the engine's and swarmr's firewall rules. Only the cluster restores them.
+    FlushFirewall: Host, 3;
     Throttle: Cluster, 4;
     /// Leaves the manager's state little space.
     LowStateDisk: Cluster, 5;
@@ -258,8 +261,8 @@ impl Action {
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
             ShipRenamed | ShipHandedOver | ShipCleanExit | ShipFailingChain | DeployShared
-            | RestoreShared | RenameWriter => seed.is_multiple_of(7),
-            DeleteBridge | FlushAddresses | FlushRoutes => {
+            | RestoreShared | RenameWriter | EmptySibling => seed.is_multiple_of(7),
+            DeleteBridge | FlushAddresses | FlushRoutes | FlushFirewall => {
                 matches!(engine, Engine::Docker) && seed.is_multiple_of(7)
             }
             ShipTogether | ShipAndSupersede | ShipAndRollBack | ShipBothStacks | ShipAndRotate
@@ -456,6 +459,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
                     | DeleteBridge
                     | FlushAddresses
                     | FlushRoutes
+                    | FlushFirewall
             )
         }),
         Settle => since_settle.count() > 2,
