@@ -193,6 +193,7 @@ impl Agent {
         let outputs = parts.outputs();
         let is_shutting_down = parts.readiness.is_shutting_down.clone();
         let absent_daemons = parts.cut_off.absent_daemons.clone();
+        let unreachable_managers = parts.cut_off.unreachable_managers.clone();
         let drift_checker = parts.drift_checker(&assignment);
         store_group.tasks.spawn_critical(store::persist_loop(
             store,
@@ -258,6 +259,8 @@ impl Agent {
             outputs,
             is_shutting_down,
             absent_daemons,
+            unreachable_managers,
+            has_session: watch::Sender::new(false),
             drift_checker,
             standalone,
             images,

@@ -1,5 +1,5 @@
 //! Detects that this node cannot reach the backends of some service, and that no leader will send
-//! it others.
+//! it others, or that it cannot reach the leader.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -43,6 +43,8 @@ pub(crate) enum Isolation {
     /// The overlay to all backends of a route or published port is blocked, although their daemons
     /// run. Other nodes may reach them.
     Blocked,
+    /// The managers run, but this node cannot reach their leader, so it learns of no new backends.
+    Outdated,
     /// Requests fail here, and the fault is probably on this node's side.
     CutOff,
 }
@@ -121,8 +123,7 @@ impl Dependencies {
     /// a leader will replace them. `absent` are the nodes whose daemons do not gossip. Their
     /// containers may still serve.
     fn doubtful_groups(&self, absent: &BTreeSet<NodeId>) -> Vec<(&BackendGroup, Isolation)> {
-        let present_managers = self.managers.iter().filter(|it| !absent.contains(it));
-        let lacks_managers = 2 * present_managers.count() <= self.managers.len();
+        let lacks_managers = self.lacks_managers(absent);
         // The leader knows nothing of a fault that only the overlays have.
         let blocked = self.silent.difference(absent).count();
         if !lacks_managers && blocked == 0 {
@@ -168,6 +169,26 @@ impl Dependencies {
         }
     }
 
+    /// Returns what follows from having no session while the `unreachable` managers do not answer. If
+    /// one of them still gossips, another node reaches it, so not all nodes share the fault.
+    fn isolation_from_leader(
+        &self,
+        absent: &BTreeSet<NodeId>,
+        unreachable: &BTreeSet<NodeId>,
+    ) -> Isolation {
+        let mut running = unreachable.difference(absent);
+        if !self.lacks_managers(absent) && running.any(|it| self.managers.contains(it)) {
+            Isolation::Outdated
+        } else {
+            Isolation::None
+        }
+    }
+
+    fn lacks_managers(&self, absent: &BTreeSet<NodeId>) -> bool {
+        let present = self.managers.iter().filter(|it| !absent.contains(it));
+        2 * present.count() <= self.managers.len()
+    }
+
     fn remote_exposed(&self) -> impl Iterator<Item = &BackendGroup> {
         self.groups
             .iter()
@@ -180,6 +201,7 @@ pub(crate) struct CutOffDetector {
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     findings: watch::Receiver<Option<Findings>>,
     pub(crate) absent_daemons: watch::Sender<BTreeSet<NodeId>>,
+    pub(crate) unreachable_managers: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) isolation: watch::Sender<Isolation>,
 }
 
@@ -194,12 +216,14 @@ impl CutOffDetector {
             assignment,
             findings: submitter.findings.subscribe(),
             absent_daemons: watch::Sender::default(),
+            unreachable_managers: watch::Sender::default(),
             isolation: watch::Sender::default(),
         }
     }
 
     pub(crate) async fn run(mut self) {
         let mut absent_daemons = self.absent_daemons.subscribe();
+        let mut unreachable_managers = self.unreachable_managers.subscribe();
         let mut was_doubtful = false;
         let mut blocked_since = None;
         loop {
@@ -214,13 +238,16 @@ impl CutOffDetector {
             let reached = self.probe(&doubtful, is_new).await;
             let lost = doubtful.iter().zip(reached).filter(|(_, reached)| !reached);
             let isolation = lost.map(|((_, isolation), _)| *isolation).max();
-            let known = findings
-                .as_ref()
-                .map(|it| it.dependencies.known_isolation());
+            let unreachable = unreachable_managers.borrow_and_update().clone();
+            let known = findings.as_ref().map(|it| {
+                let from_leader = it.dependencies.isolation_from_leader(&absent, &unreachable);
+                it.dependencies.known_isolation().max(from_leader)
+            });
             publish(&self.isolation, isolation.max(known).unwrap_or_default());
             tokio::select! {
                 Ok(()) = self.findings.changed() => {}
                 Ok(()) = absent_daemons.changed(), if findings.is_some() => {}
+                Ok(()) = unreachable_managers.changed(), if findings.is_some() => {}
                 () = sleep(PROBE_INTERVAL), if !doubtful.is_empty() => {}
                 else => return,
             }
@@ -234,7 +261,8 @@ impl CutOffDetector {
             return reached;
         }
         if is_doubt_new && let Some(worst) = groups.iter().map(|(_, it)| *it).max() {
-            publish(&self.isolation, worst);
+            let known = *self.isolation.borrow();
+            publish(&self.isolation, worst.max(known));
         }
         probing.await
     }
@@ -331,6 +359,24 @@ mod tests {
         ] {
             let dependencies = dependencies(GroupKind::Exposed, 3, blocked);
             assert_eq!(isolation(&dependencies, &[]), expected, "{blocked:?}");
+        }
+    }
+
+    #[test]
+    fn an_unreachable_manager_counts_only_while_it_and_a_majority_gossip() {
+        for (managers, absent, unreachable, expected) in [
+            (&[2][..], &[][..], &[2][..], Isolation::Outdated),
+            (&[1, 2, 3], &[], &[2], Isolation::Outdated),
+            // The managers answer, but elect no leader.
+            (&[1, 2, 3], &[], &[], Isolation::None),
+            (&[1, 2, 3], &[2], &[2], Isolation::None),
+            (&[2], &[2], &[2], Isolation::None),
+            (&[2, 3, 4], &[3, 4], &[2, 3, 4], Isolation::None),
+        ] {
+            let mut dependencies = dependencies(GroupKind::Exposed, 4, &[]);
+            dependencies.managers = Vec::from_iter(nodes(managers));
+            let found = dependencies.isolation_from_leader(&nodes(absent), &nodes(unreachable));
+            assert_eq!(found, expected, "{managers:?} {absent:?} {unreachable:?}");
         }
     }
 

@@ -31,6 +31,7 @@ pub(crate) enum Verdict {
     ShuttingDown,
     Unbound,
     CutOff,
+    Outdated,
 }
 
 impl Verdict {
@@ -42,6 +43,7 @@ impl Verdict {
             Self::ShuttingDown => Some("the host is shutting down"),
             Self::Unbound => Some("the proxy does not listen on the ports of the routes"),
             Self::CutOff => Some("the node is cut off from the backends"),
+            Self::Outdated => Some("the node is cut off from the leader"),
         }
     }
 }
@@ -179,7 +181,8 @@ impl ReadinessMonitor {
             match self.isolation(findings) {
                 Isolation::None => Verdict::Ready,
                 Isolation::Blocked if findings.are_enough_ready => Verdict::CutOff,
-                Isolation::Partial | Isolation::Blocked => Verdict::Degraded,
+                Isolation::Outdated if findings.are_enough_ready => Verdict::Outdated,
+                Isolation::Partial | Isolation::Blocked | Isolation::Outdated => Verdict::Degraded,
                 Isolation::CutOff if findings.are_all_cut_off && can_serve => Verdict::Degraded,
                 Isolation::CutOff => Verdict::CutOff,
             }
@@ -227,56 +230,58 @@ impl ReadinessMonitor {
 #[cfg(test)]
 mod tests {
     use super::super::config::tests::routed;
+    use super::super::connect;
     use super::*;
+
+    fn monitor(isolation: Isolation, directory: Option<&Path>) -> (ReadinessMonitor, Tracker) {
+        let (submitter, tracker) = connect(None, watch::channel(Default::default()).1);
+        let isolation = watch::channel(isolation).1;
+        let monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, directory);
+        (monitor, tracker)
+    }
+
+    fn assignment() -> Assignment {
+        let mut assignment = routed(&["shop.test=80"]);
+        assignment.routing.entry_point.ready_port = Some(8099);
+        assignment
+    }
+
+    fn findings(
+        assignment: &Assignment,
+        installed: &[NetworkId],
+        broken: &[NetworkId],
+    ) -> Findings {
+        let installed = installed.iter().copied().collect();
+        let broken = broken.iter().map(|id| (*id, String::new())).collect();
+        Findings::of(assignment, &Exclusions::default(), &installed, &broken).unwrap()
+    }
+
+    /// Returns the verdict of a node that has started.
+    fn verdict(isolation: Isolation, assignment: &Assignment, broken: &[NetworkId]) -> Verdict {
+        let (mut monitor, _tracker) = monitor(isolation, None);
+        monitor.set_started(true);
+        monitor.evaluate(&findings(assignment, &[], broken))
+    }
 
     #[test]
     fn a_node_withdraws_when_its_networks_break() {
-        let (submitter, tracker) =
-            super::super::connect(None, watch::channel(Default::default()).1);
-        let isolation = watch::channel(Isolation::None).1;
-        let mut monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, None);
-        monitor.set_started(true);
-        let mut assignment = routed(&["shop.test=80"]);
-        assignment.routing.entry_point.ready_port = Some(8099);
+        let mut assignment = assignment();
         assignment.published.clear();
         for (network, expected) in [
             (assignment.routing.routes[0].network, Verdict::CutOff),
             (NetworkId::from_bits(999), Verdict::Ready),
         ] {
-            let broken = BTreeMap::from([(network, String::new())]);
-            let findings = Findings::of(
-                &assignment,
-                &Exclusions::default(),
-                &BTreeSet::new(),
-                &broken,
-            );
-            assert_eq!(monitor.evaluate(&findings.unwrap()), expected);
+            assert_eq!(verdict(Isolation::None, &assignment, &[network]), expected);
         }
     }
 
     #[test]
     fn a_restarted_daemon_is_ready_at_once_and_a_rebooted_host_is_not() {
         let directory = tempfile::tempdir().unwrap();
-        let start = || {
-            let (submitter, tracker) =
-                super::super::connect(None, watch::channel(Default::default()).1);
-            let isolation = watch::channel(Isolation::None).1;
-            let monitor =
-                ReadinessMonitor::new(&submitter, &tracker, isolation, Some(directory.path()));
-            (monitor, tracker)
-        };
-        let mut assignment = routed(&["shop.test=80"]);
-        assignment.routing.entry_point.ready_port = Some(8099);
-        let findings = |in_force| {
-            Findings::of(
-                &assignment,
-                &Exclusions::default(),
-                &in_force,
-                &BTreeMap::new(),
-            )
-            .unwrap()
-        };
-        let installed = findings(assignment.networks.iter().map(|it| it.id).collect());
+        let start = || monitor(Isolation::None, Some(directory.path()));
+        let assignment = assignment();
+        let networks = Vec::from_iter(assignment.networks.iter().map(|it| it.id));
+        let installed = findings(&assignment, &networks, &[]);
 
         let (mut monitor, tracker) = start();
         assert_eq!(monitor.evaluate(&installed), Verdict::Starting);
@@ -284,10 +289,8 @@ mod tests {
             term: 1,
             revision: 1,
         });
-        assert_eq!(
-            monitor.evaluate(&findings(BTreeSet::new())),
-            Verdict::Starting
-        );
+        let not_installed = findings(&assignment, &[], &[]);
+        assert_eq!(monitor.evaluate(&not_installed), Verdict::Starting);
         assert_eq!(monitor.evaluate(&installed), Verdict::Ready);
         assert_eq!(*start().0.verdict.borrow(), Verdict::Ready);
         monitor.set_started(false);
@@ -295,44 +298,25 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_blocked_route_withdraws_only_while_others_are_fully_ready() {
-        let (submitter, tracker) =
-            super::super::connect(None, watch::channel(Default::default()).1);
-        let isolation = watch::channel(Isolation::Blocked).1;
-        let mut monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, None);
-        monitor.set_started(true);
-        let mut assignment = routed(&["shop.test=80"]);
-        assignment.routing.entry_point.ready_port = Some(8099);
-        for (are_enough_ready, expected) in [(true, Verdict::CutOff), (false, Verdict::Degraded)] {
+    fn a_node_without_a_route_or_the_leader_withdraws_only_while_others_are_fully_ready() {
+        let mut assignment = assignment();
+        for (isolation, are_enough_ready, expected) in [
+            (Isolation::Blocked, true, Verdict::CutOff),
+            (Isolation::Blocked, false, Verdict::Degraded),
+            (Isolation::Outdated, true, Verdict::Outdated),
+            (Isolation::Outdated, false, Verdict::Degraded),
+        ] {
             assignment.routing.entry_point.are_enough_ready = are_enough_ready;
-            let findings = Findings::of(
-                &assignment,
-                &Exclusions::default(),
-                &BTreeSet::new(),
-                &BTreeMap::new(),
-            );
-            assert_eq!(monitor.evaluate(&findings.unwrap()), expected);
+            assert_eq!(verdict(isolation, &assignment, &[]), expected);
         }
     }
 
     #[test]
     fn a_node_with_local_backends_stays_ready_if_all_are_cut_off() {
-        let (submitter, tracker) =
-            super::super::connect(None, watch::channel(Default::default()).1);
-        let isolation = watch::channel(Isolation::CutOff).1;
-        let mut monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, None);
-        monitor.set_started(true);
-        let mut assignment = routed(&["shop.test=80"]);
-        assignment.routing.entry_point.ready_port = Some(8099);
+        let mut assignment = assignment();
         for (are_all_cut_off, expected) in [(false, Verdict::CutOff), (true, Verdict::Degraded)] {
             assignment.routing.entry_point.are_all_cut_off = are_all_cut_off;
-            let findings = Findings::of(
-                &assignment,
-                &Exclusions::default(),
-                &BTreeSet::new(),
-                &BTreeMap::new(),
-            );
-            assert_eq!(monitor.evaluate(&findings.unwrap()), expected);
+            assert_eq!(verdict(Isolation::CutOff, &assignment, &[]), expected);
         }
     }
 }
