@@ -1,7 +1,7 @@
 //! Probes that show whether packets reach another host: ICMP echo requests and TCP handshakes.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, ip_mtu, set_ip_mtu_discover};
@@ -70,6 +70,17 @@ pub fn route_mtu(to: Ipv4Addr) -> io::Result<u32> {
     let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.connect((to, DISCARD_PORT))?;
     Ok(ip_mtu(&socket)?)
+}
+
+/// Returns the source address of this host's route to an address. Sends nothing.
+pub fn route_source(to: IpAddr) -> io::Result<IpAddr> {
+    let any: IpAddr = match to {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = std::net::UdpSocket::bind((any, 0))?;
+    socket.connect((to, DISCARD_PORT))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 async fn echo_batch(socket: &UdpSocket, batch: &[Echo], within: Duration) -> io::Result<Vec<bool>> {

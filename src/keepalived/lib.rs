@@ -2,10 +2,11 @@
 //! docs/design/entry-point.md gives the reasons for the design.
 //!
 //! The process outlives the daemon, so all that is known about it is in one directory, where a later
-//! daemon or `swarmr uninstall` finds it. `config` writes its configuration, and `witness` notices an
-//! address with two holders.
+//! daemon or `swarmr uninstall` finds it. `config` writes its configuration, `witness` notices an
+//! address with two holders, and `neighbours` one that another machine has.
 
 mod config;
+mod neighbours;
 mod witness;
 
 use std::ffi::OsStr;
@@ -24,6 +25,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use config::Instance;
+pub use neighbours::find_neighbour;
 pub use witness::Witness;
 
 const CONFIG: &str = "keepalived.conf";
@@ -60,13 +62,35 @@ pub enum KeepalivedError {
     Remove { address: IpAddr, device: String },
 }
 
-/// A node's claim to the addresses. The candidate with the best one holds them.
+/// How well a node would serve the addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
     Ready,
     Degraded,
     NotReady,
     ShuttingDown,
+}
+
+/// A node's claim to the addresses. The candidate with the best one holds them. Each field only
+/// breaks the ties of those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Claim {
+    pub priority: Priority,
+    /// The number of the addresses' families for which the host has no default route.
+    pub missing_default_routes: u8,
+    pub takes_over: bool,
+}
+
+impl Claim {
+    fn penalty(self) -> i32 {
+        let of_priority = match self.priority {
+            Priority::Ready => 0,
+            Priority::Degraded => 8,
+            Priority::NotReady => 16,
+            Priority::ShuttingDown => 24,
+        };
+        of_priority + 2 * i32::from(self.missing_default_routes) - i32::from(self.takes_over)
+    }
 }
 
 /// Shows keepalived that the daemon runs, until it is dropped or the process ends.
@@ -114,20 +138,9 @@ impl Keepalived {
         self.recorded().into_iter().map(|it| it.0).collect()
     }
 
-    /// keepalived watches the file, so this takes effect at once. A node that `takes_over` outranks
-    /// only those of the same `priority`.
-    pub fn set_priority(
-        &self,
-        priority: Priority,
-        takes_over: bool,
-    ) -> Result<(), KeepalivedError> {
-        let penalty = match priority {
-            Priority::Ready => 0,
-            Priority::Degraded => 8,
-            Priority::NotReady => 16,
-            Priority::ShuttingDown => 24,
-        };
-        self.write(PENALTY, &format!("{}\n", penalty - i32::from(takes_over)))
+    /// keepalived watches the file, so this takes effect at once.
+    pub fn set_priority(&self, claim: Claim) -> Result<(), KeepalivedError> {
+        self.write(PENALTY, &format!("{}\n", claim.penalty()))
     }
 
     /// Without the result, the node's priority falls after a while, because its backends become
@@ -372,11 +385,33 @@ fn find_program(name: &'static str) -> Result<PathBuf, KeepalivedError> {
 mod tests {
     use super::*;
 
+    const READY: Claim = Claim {
+        priority: Priority::Ready,
+        missing_default_routes: 0,
+        takes_over: false,
+    };
+
+    #[test]
+    fn a_default_route_counts_less_than_readiness_and_more_than_a_takeover() {
+        let mut penalties = Vec::new();
+        for priority in [Priority::Ready, Priority::Degraded, Priority::NotReady] {
+            for missing_default_routes in 0..=2 {
+                let claims = [true, false].map(|takes_over| Claim {
+                    priority,
+                    missing_default_routes,
+                    takes_over,
+                });
+                penalties.extend(claims.map(Claim::penalty));
+            }
+        }
+        assert!(penalties.is_sorted_by(|a, b| a < b), "{penalties:?}");
+    }
+
     #[tokio::test]
     async fn a_reused_process_id_is_not_signalled() {
         let directory = tempfile::tempdir().unwrap();
         let keepalived = Keepalived::beside(&directory.path().join("docker.sock"));
-        keepalived.set_priority(Priority::Ready, false).unwrap();
+        keepalived.set_priority(READY).unwrap();
         keepalived.write(CONFIG, "#").unwrap();
         for name in [MAIN_PID, VRRP_PID] {
             keepalived

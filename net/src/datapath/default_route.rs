@@ -3,18 +3,28 @@
 //! reach each other then, so no probe fails.
 
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::probe::route_mtu;
+use crate::probe::route_source;
 
 /// The fault of a host that has lost its default route.
 pub const LOST_DEFAULT_ROUTE: &str = "the host has lost its default route, so clients and servers \
     on other networks are out of reach: restore the route, or restart the daemon if it was removed \
     on purpose";
 
-/// An address for documentation, which hosts have no route of their own to. Nothing is sent to it.
-/// Unlike reading a table, looking it up follows routing rules and the split routes of VPNs.
-const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 254);
+/// Addresses that are reserved for documentation, so only a default route matches them. Nothing is
+/// sent to them. Unlike reading a table, a lookup follows routing rules and the split routes of VPNs.
+const EXTERNAL_V4: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 254);
+const EXTERNAL_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 0xfffe);
+
+/// Returns whether the host has no default route for the family of `address`.
+pub fn lacks_default_route(address: IpAddr) -> bool {
+    let external = match address {
+        IpAddr::V4(_) => EXTERNAL_V4.into(),
+        IpAddr::V6(_) => EXTERNAL_V6.into(),
+    };
+    route_source(external).is_err_and(|error| error.kind() == ErrorKind::NetworkUnreachable)
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum DefaultRoute {
@@ -27,7 +37,7 @@ pub(super) enum DefaultRoute {
 
 impl DefaultRoute {
     pub(super) fn check(&mut self) {
-        match route_mtu(ELSEWHERE).map_err(|error| error.kind()) {
+        match route_source(EXTERNAL_V4.into()).map_err(|error| error.kind()) {
             Ok(_) => *self = Self::Present,
             Err(ErrorKind::NetworkUnreachable) if *self == Self::Present => *self = Self::Lost,
             Err(_) => {}

@@ -31,7 +31,7 @@ use crate::overlay::{DesiredOverlay, NetlinkError};
 use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
-pub use default_route::LOST_DEFAULT_ROUTE;
+pub use default_route::{LOST_DEFAULT_ROUTE, lacks_default_route};
 pub use drift::{Comparison, Drift, Part, Repair};
 pub use problem::Problem;
 pub use stats::Stats;

@@ -201,6 +201,15 @@ impl Control for Daemon {
     async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
         let is_about_lock = matches!(op, Op::UpdateCluster { .. });
         let manager = self.wait_for_manager().await?;
+        if let Op::UpdateCluster { spec, .. } = &op {
+            let state = manager.state();
+            let check = self
+                .engine
+                .check_floating_ips_unused(spec.entry_point(), &state);
+            if let Err(rejected) = check.await {
+                return Ok(Reply::Rejected(rejected));
+            }
+        }
         let reply = self
             .in_node_runtime(manager.store().propose(op, origin))
             .await?;

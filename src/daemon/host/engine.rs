@@ -1,18 +1,19 @@
 //! The host's container engine (Docker or the fake one) and its data path.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use futures::future::join_all;
 use swarmr_agent::{
     Agent, AgentConfig, FakeNetworkDriver, ImageSharing, Inventory, NetDriver, NetworkDriver,
     TaskSockets, TaskStorage, clear_memory, described_volumes, remove_everything,
 };
 use swarmr_io::clock::boot_id;
 use swarmr_io::engine_address::EngineAddress;
-use swarmr_keepalived::Keepalived;
+use swarmr_keepalived::{Keepalived, find_neighbour};
 use swarmr_net::balance::EngineRulesCache;
 use swarmr_net::datapath::DataPath;
 use swarmr_net::quic::Pool;
@@ -21,9 +22,11 @@ use swarmr_runtime::Runtime;
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_runtime::images::ImageEngine;
 use swarmr_runtime_docker::Docker;
+use swarmr_spec::entry_point::EntryPoint;
 use swarmr_spec::{ClusterId, NodeId};
 use swarmr_state::objects::host_network::HostNetwork;
 use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::{Rejected, State};
 use tokio::sync::watch;
 
 use super::monitor::{self, Host};
@@ -124,6 +127,34 @@ impl Engine {
 
     pub(crate) fn set_task_sockets(&mut self, sockets: Arc<TaskSockets>) {
         self.task_sockets = Some(sockets);
+    }
+
+    /// Refuses new floating IP addresses that another machine on this host's subnets has, because
+    /// their holder would take that machine's traffic.
+    pub(crate) async fn check_floating_ips_unused(
+        &self,
+        settings: &EntryPoint,
+        state: &State,
+    ) -> Result<(), Rejected> {
+        // A provider's network may answer for any address.
+        if self.keepalived.is_none() || settings.command.is_some() {
+            return Ok(());
+        }
+        let host = self.host.borrow().clone();
+        let mut addresses = settings.floating_ips.clone();
+        addresses.retain(|it| host.network.subnet_of(*it).is_some() && !is_known(state, *it));
+        let neighbours = join_all(addresses.iter().map(|it| find_neighbour(*it))).await;
+        let mut results = addresses.iter().zip(neighbours);
+        match results.find_map(|(address, mac)| Some((address, mac?))) {
+            None => Ok(()),
+            Some((address, mac)) => Err(Rejected::Invalid {
+                field: "Swarmr.EntryPoint.FloatingIPs".to_owned(),
+                problem: format!(
+                    "{address} is in use by the machine with the MAC address {mac}; choose an unused \
+                     address of the nodes' subnet, or remove it from that machine"
+                ),
+            }),
+        }
     }
 
     /// Returns the host name.
@@ -238,4 +269,17 @@ impl Engine {
             sockets.release_all();
         }
     }
+}
+
+/// Returns whether `address` is already a floating IP address, or one that `apply` refuses with a
+/// better explanation.
+fn is_known(state: &State, address: IpAddr) -> bool {
+    state.floating_ips().contains(&address)
+        || state.nodes().any(|node| {
+            let description = &node.description;
+            let host = &description.host_network;
+            description.condition.floating_ips.held.contains(&address)
+                || host.gateways.contains(&address)
+                || host.addresses.iter().any(|it| it.address == address)
+        })
 }

@@ -10,11 +10,11 @@ use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as CertificateRole, T
 use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_spec::network::{DEFAULT_POOL, Subnet};
 use swarmr_spec::{ClusterId, Nanos, NetworkId, NodeId, Role, UnlockKey};
-use swarmr_state::ClusterVersion;
 use swarmr_state::command::{AddNode, InitCluster};
 use swarmr_state::objects::certificate::USUAL_LIFE;
 use swarmr_state::objects::cluster::{Authority, JoinTokens};
 use swarmr_state::objects::node::NodeState;
+use swarmr_state::{ClusterVersion, State};
 use tokio::time::timeout;
 
 use super::{ResolvedAddresses, bind, failed};
@@ -39,6 +39,10 @@ impl Daemon {
             &request.advertise_addr,
             &request.data_path_addr,
         )?;
+        self.engine
+            .check_floating_ips_unused(request.spec.entry_point(), &State::default())
+            .await
+            .map_err(|rejected| LifecycleError::Invalid(rejected.to_string()))?;
         let cluster = ClusterId::from_bits(fresh_id());
         let id = NodeId::from_bits(fresh_id());
         let lifetime = &mut request.spec.ca_config.node_cert_expiry;

@@ -32,6 +32,10 @@ fn check_faults(hosts: &Hosts) -> Result<()> {
     for (refused, why) in [
         (worker.address().to_string(), "is an address of node h2"),
         ("203.0.113.9".to_owned(), "is on no node's subnet"),
+        (
+            hosts.client().address().to_string(),
+            "is in use by the machine",
+        ),
     ] {
         let output = manager.swarmr(&["update", "--floating-ip", &refused])?;
         ensure!(
@@ -163,6 +167,31 @@ fn check_partial_faults(hosts: &Hosts) -> Result<()> {
     create_service(manager, "--replicas 3")?;
     let settings = format!("update --ready-port {READY_PORT} --floating-ip {address}");
     swarmr(manager, &settings)?;
+    wait_for_status(manager, HEALTHY)?;
+
+    let holder = wait_for_holder(hosts, address)?;
+    holder.sh("ip route del default")?.ok()?;
+    eventually("a node with a default route takes over", WAIT_LIMIT, || {
+        let successor = wait_for_holder(hosts, address)?;
+        ensure!(successor.name() != holder.name(), "it kept the address");
+        Ok(())
+    })?;
+    let restore = format!("ip route add default via {}", holder.gateway());
+    holder.sh(&restore)?.ok()?;
+
+    let worker = &hosts[1];
+    let cut = |verb: &str| -> Result<()> {
+        for (host, peer) in [(manager, worker), (worker, manager)] {
+            let rule = format!("iptables {verb} INPUT -s {} -j DROP", peer.address());
+            host.sh(&rule)?.ok()?;
+        }
+        Ok(())
+    };
+    cut("-I")?;
+    wait_for_ready_status(hosts, worker, 503)?;
+    wait_for_ready_status(hosts, &hosts[2], 200)?;
+    cut("-D")?;
+    wait_for_ready_status(hosts, worker, 200)?;
     wait_for_status(manager, HEALTHY)?;
 
     let holder = wait_for_holder(hosts, address)?;

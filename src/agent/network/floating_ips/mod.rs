@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_keepalived::{
-    Instance, Keepalived, KeepalivedError, Presence, Priority, Witness, is_local,
+    Claim, Instance, Keepalived, KeepalivedError, Presence, Priority, Witness, is_local,
 };
+use swarmr_net::datapath::lacks_default_route;
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::{AssignedEntryPoint, Assignment};
 use swarmr_state::objects::floating_ip::FloatingIpReport;
@@ -114,10 +115,16 @@ impl FloatingIps {
             Verdict::Ready => Priority::Ready,
             Verdict::Degraded => Priority::Degraded,
             Verdict::ShuttingDown => Priority::ShuttingDown,
-            Verdict::Starting | Verdict::Unbound | Verdict::CutOff => Priority::NotReady,
+            Verdict::Starting | Verdict::Unbound | Verdict::CutOff | Verdict::Outdated => {
+                Priority::NotReady
+            }
         };
-        let takes_over = self.witness.should_take_over(&instances, &held(assigned));
-        let priority_error = self.keepalived.set_priority(priority, takes_over).err();
+        let claim = Claim {
+            priority,
+            missing_default_routes: missing_default_routes(&instances),
+            takes_over: self.witness.should_take_over(&instances, &held(assigned)),
+        };
+        let priority_error = self.keepalived.set_priority(claim).err();
         if priority_error.is_none() {
             if self.presence.is_none() {
                 self.presence = self.keepalived.show_presence();
@@ -248,6 +255,15 @@ impl FloatingIps {
             std::mem::replace(known, report) != *known
         });
     }
+}
+
+/// Counts the families in which this node could not answer a client beyond its subnet.
+fn missing_default_routes(instances: &[Instance]) -> u8 {
+    let is_missing = |is_ipv6: bool| {
+        let instance = instances.iter().find(|it| it.address.is_ipv6() == is_ipv6);
+        instance.is_some_and(|it| lacks_default_route(it.address))
+    };
+    u8::from(is_missing(false)) + u8::from(is_missing(true))
 }
 
 fn held(assigned: &AssignedEntryPoint) -> Vec<IpAddr> {
