@@ -20,10 +20,21 @@ const CONNECTIONS_MAX: usize = 256;
 const CONNECTION_DEADLINE: Duration = Duration::from_secs(5);
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
+/// Shows other nodes' proxies that this node learns of new backends.
+pub(crate) const DAEMON_HEADER: &str = "Swarmr-Daemon: running\r\n";
+
+/// What the endpoint answers.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Status {
+    pub(crate) unready_reason: Option<String>,
+    /// Whether the daemon has been gone for longer than a restart takes.
+    pub(crate) is_daemon_stopped: bool,
+}
+
 /// Answers one request on each connection, until `stop`.
 pub(crate) async fn serve(
     listener: TcpListener,
-    unready_reason: watch::Receiver<Option<String>>,
+    status: watch::Receiver<Status>,
     stop: CancellationToken,
 ) {
     let mut open: VecDeque<AbortOnDropHandle<_>> = VecDeque::new();
@@ -36,17 +47,14 @@ pub(crate) async fn serve(
         if open.len() >= CONNECTIONS_MAX {
             open.pop_front();
         }
-        let answering = timeout(CONNECTION_DEADLINE, answer(socket, unready_reason.clone()));
+        let answering = timeout(CONNECTION_DEADLINE, answer(socket, status.clone()));
         open.push_back(AbortOnDropHandle::new(tokio::spawn(answering)));
     }
     drop(listener);
     futures::future::join_all(open).await;
 }
 
-async fn answer(
-    mut socket: TcpStream,
-    unready_reason: watch::Receiver<Option<String>>,
-) -> Option<()> {
+async fn answer(mut socket: TcpStream, status: watch::Receiver<Status>) -> Option<()> {
     let mut bytes = vec![0; REQUEST_BYTES_MAX];
     let mut filled = 0;
     let response = loop {
@@ -60,7 +68,7 @@ async fn answer(
         };
         if let Some(end) = request.iter().position(|byte| *byte == b'\n') {
             let line = String::from_utf8_lossy(&request[..end]);
-            break respond(&line, unready_reason.borrow().as_deref());
+            break respond(&line, &status.borrow());
         }
     };
     socket.write_all(response.as_bytes()).await.ok()?;
@@ -70,11 +78,16 @@ async fn answer(
     Some(())
 }
 
-fn respond(request_line: &str, unready_reason: Option<&str>) -> String {
+fn respond(request_line: &str, status: &Status) -> String {
+    let daemon_header = if status.is_daemon_stopped {
+        ""
+    } else {
+        DAEMON_HEADER
+    };
     let mut words = request_line.split_whitespace();
     let method = words.next().unwrap_or_default();
     let path = words.next().and_then(|target| target.split('?').next());
-    let (status, body) = match (method, path, unready_reason) {
+    let (status, body) = match (method, path, &status.unready_reason) {
         // HAProxy checks with OPTIONS by default.
         ("GET" | "HEAD" | "OPTIONS", Some("/ready"), None) => ("200 OK", "ready\n".to_owned()),
         ("GET" | "HEAD" | "OPTIONS", Some("/ready"), Some(reason)) => {
@@ -87,7 +100,7 @@ fn respond(request_line: &str, unready_reason: Option<&str>) -> String {
     };
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
-         Cache-Control: no-store\r\nConnection: close\r\n\r\n{}",
+         {daemon_header}Cache-Control: no-store\r\nConnection: close\r\n\r\n{}",
         body.len(),
         if method == "HEAD" { "" } else { &body }
     )
@@ -99,12 +112,12 @@ mod tests {
 
     use super::*;
 
-    async fn start() -> (SocketAddr, watch::Sender<Option<String>>) {
+    async fn start() -> (SocketAddr, watch::Sender<Status>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (reason, receiver) = watch::channel(None);
+        let (status, receiver) = watch::channel(Status::default());
         tokio::spawn(serve(listener, receiver, CancellationToken::new()));
-        (address, reason)
+        (address, status)
     }
 
     async fn send(address: SocketAddr, start: &str) -> String {
@@ -118,7 +131,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_status_follows_the_verdict() {
-        let (address, reason) = start().await;
+        let (address, sender) = start().await;
         for (start, status, end) in [
             ("GET /ready", 200, "\r\n\r\nready\n"),
             ("HEAD /ready?from=lb", 200, "\r\n\r\n"),
@@ -133,7 +146,7 @@ mod tests {
             );
             assert!(response.ends_with(end), "{response}");
         }
-        reason.send_replace(Some("starting".to_owned()));
+        sender.send_modify(|it| it.unready_reason = Some("starting".to_owned()));
         let response = send(address, "GET /ready").await;
         assert!(response.starts_with("HTTP/1.1 503"), "{response}");
         assert!(response.ends_with("not ready: starting\n"), "{response}");
@@ -141,7 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn idle_connections_do_not_lock_out_a_check() {
-        let (address, _reason) = start().await;
+        let (address, _status) = start().await;
         let mut idle = Vec::new();
         for _ in 0..CONNECTIONS_MAX {
             idle.push(TcpStream::connect(address).await.unwrap());

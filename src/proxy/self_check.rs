@@ -1,26 +1,48 @@
-//! The check of the node's data path that the proxy makes while no daemon would repair it.
+//! The checks that the proxy makes while no daemon would update or repair the node's data path.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
+use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use crate::Readiness;
+use crate::readiness::DAEMON_HEADER;
 
 const DEADLINE: Duration = Duration::from_secs(1);
-const READY: &[u8; 12] = b"HTTP/1.1 200";
+const RESPONSE_BYTES_MAX: u64 = 1 << 10;
+const NETWORK_BROKEN: &str = "the daemon is stopped, and the node's network is broken";
+const OTHER_DAEMONS_RUN: &str = "the daemon is stopped, and those of other nodes run";
 
-/// Returns whether this node's data path is broken, and another node may take its requests.
-pub(crate) async fn should_withdraw(readiness: &Readiness) -> bool {
-    let Some(resolver) = readiness.resolver else {
-        return false;
-    };
-    is_gone(resolver).await && !is_last(&readiness.other_nodes).await
+/// Another node's answer to a readiness check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PeerReadiness {
+    Unready,
+    ReadyWithoutDaemon,
+    Ready,
+}
+
+/// Returns why other nodes should take this node's requests, if they should.
+pub(crate) async fn unready_reason(readiness: &Readiness) -> Option<&'static str> {
+    let query = |node: &SocketAddr| timeout(DEADLINE, query_readiness(*node));
+    let answers = join_all(readiness.other_nodes.iter().map(query)).await;
+    let answers = Vec::from_iter(answers.into_iter().flatten().flatten());
+    let asked = readiness.other_nodes.len();
+    // If no node answers, a firewall may hide them.
+    let is_hidden = answers.is_empty() && asked > 0;
+    let is_last = !is_hidden && answers.iter().all(|it| *it == PeerReadiness::Unready);
+    if let Some(resolver) = readiness.resolver
+        && !is_last
+        && is_gone(resolver).await
+    {
+        return Some(NETWORK_BROKEN);
+    }
+    // This covers the faults that no local connection shows, such as flushed forwarding rules.
+    let with_daemon = answers.iter().filter(|it| **it == PeerReadiness::Ready);
+    (2 * with_daemon.count() > asked).then_some(OTHER_DAEMONS_RUN)
 }
 
 /// Only the kernel's own refusal counts, because a timeout may be caused by load.
@@ -40,27 +62,21 @@ async fn is_gone(resolver: SocketAddr) -> bool {
     )
 }
 
-/// Returns whether no other node is ready. If none answers, a firewall may hide them.
-async fn is_last(other_nodes: &[SocketAddr]) -> bool {
-    let ask = |node: &SocketAddr| timeout(DEADLINE, is_ready(*node));
-    let mut answers = FuturesUnordered::from_iter(other_nodes.iter().map(ask));
-    let mut is_last = other_nodes.is_empty();
-    while let Some(answer) = answers.next().await {
-        match answer {
-            Ok(Ok(true)) => return false,
-            Ok(Ok(false)) => is_last = true,
-            Ok(Err(_)) | Err(_) => {}
-        }
-    }
-    is_last
-}
-
-async fn is_ready(node: SocketAddr) -> io::Result<bool> {
+async fn query_readiness(node: SocketAddr) -> io::Result<PeerReadiness> {
     let mut stream = TcpStream::connect(node).await?;
     stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n").await?;
-    let mut start = [0; READY.len()];
-    stream.read_exact(&mut start).await?;
-    Ok(start == *READY)
+    let mut response = String::new();
+    let mut limited = stream.take(RESPONSE_BYTES_MAX);
+    if limited.read_to_string(&mut response).await? == 0 {
+        return Err(ErrorKind::UnexpectedEof.into());
+    }
+    Ok(if !response.starts_with("HTTP/1.1 200") {
+        PeerReadiness::Unready
+    } else if response.contains(DAEMON_HEADER) {
+        PeerReadiness::Ready
+    } else {
+        PeerReadiness::ReadyWithoutDaemon
+    })
 }
 
 #[cfg(test)]
@@ -70,38 +86,49 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
+    use crate::readiness::{Status, serve};
 
-    async fn node(unready_reason: Option<&str>) -> SocketAddr {
+    async fn node(readiness: PeerReadiness) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let reason = watch::channel(unready_reason.map(str::to_owned)).1;
+        let status = Status {
+            unready_reason: (readiness == PeerReadiness::Unready).then(|| "starting".to_owned()),
+            is_daemon_stopped: readiness == PeerReadiness::ReadyWithoutDaemon,
+        };
         let stop = CancellationToken::new();
-        tokio::spawn(crate::readiness::serve(listener, reason, stop));
+        tokio::spawn(serve(listener, watch::channel(status).1, stop));
         address
     }
 
     #[tokio::test]
-    async fn a_node_without_its_resolver_withdraws_unless_it_is_the_last() {
+    async fn a_node_without_its_daemon_withdraws_only_in_favour_of_better_ones() {
         // It does not listen, and keeps others from taking the port.
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let closed = socket.local_addr().unwrap();
-        let open = node(None).await;
-        let ready = node(None).await;
-        let unready = node(Some("starting")).await;
+        let open = node(PeerReadiness::Ready).await;
+        let ready = node(PeerReadiness::Ready).await;
+        let stopped = node(PeerReadiness::ReadyWithoutDaemon).await;
+        let unready = node(PeerReadiness::Unready).await;
         for (resolver, other_nodes, expected) in [
-            (open, vec![ready], false),
-            (closed, vec![unready, ready], true),
-            (closed, vec![closed], true),
-            (closed, vec![unready, closed], false),
-            (closed, vec![], false),
+            (open, vec![ready], Some(OTHER_DAEMONS_RUN)),
+            (open, vec![ready, ready, closed], Some(OTHER_DAEMONS_RUN)),
+            (open, vec![stopped], None),
+            (open, vec![ready, stopped], None),
+            (open, vec![ready, unready], None),
+            (open, vec![closed], None),
+            (open, vec![], None),
+            (closed, vec![unready, stopped], Some(NETWORK_BROKEN)),
+            (closed, vec![closed], Some(NETWORK_BROKEN)),
+            (closed, vec![unready, closed], None),
+            (closed, vec![], None),
         ] {
             let readiness = Readiness {
                 resolver: Some(resolver),
                 other_nodes,
                 ..Readiness::default()
             };
-            assert_eq!(should_withdraw(&readiness).await, expected, "{readiness:?}");
+            assert_eq!(unready_reason(&readiness).await, expected, "{readiness:?}");
         }
     }
 }

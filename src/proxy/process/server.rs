@@ -73,7 +73,7 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
         configured: watch::Sender::new(0),
         draining: watch::Sender::default(),
         readiness: watch::Sender::default(),
-        unready_reason: watch::Sender::default(),
+        readiness_status: watch::Sender::default(),
         has_daemon: watch::Sender::new(false),
     };
     tokio::select! {
@@ -110,7 +110,7 @@ struct Server {
     draining: watch::Sender<Activity>,
     /// What the daemon has sent last.
     readiness: watch::Sender<Readiness>,
-    unready_reason: watch::Sender<Option<String>>,
+    readiness_status: watch::Sender<readiness::Status>,
     /// Whether any control connection is open.
     has_daemon: watch::Sender<bool>,
 }
@@ -212,8 +212,10 @@ impl Server {
         };
         let mut problems = tokio::task::spawn_blocking(apply).await?;
         if let Some(readiness) = &readiness {
-            self.unready_reason
-                .send_replace(readiness.unready_reason.clone());
+            self.readiness_status.send_replace(readiness::Status {
+                unready_reason: readiness.unready_reason.clone(),
+                is_daemon_stopped: false,
+            });
         }
         self.readiness.send_replace(readiness.unwrap_or_default());
         let mut unwanted = std::mem::take(&mut *listeners);
@@ -248,12 +250,12 @@ impl Server {
         let proxy = self.proxy.clone();
         let stop = CancellationToken::new();
         let guard = stop.clone().drop_guard();
-        let unready_reason = self.unready_reason.subscribe();
+        let status = self.readiness_status.subscribe();
         self.serving.spawn(async move {
             match purpose {
                 Purpose::Http => proxy.serve(accepting, false, stop).await,
                 Purpose::Https => proxy.serve(accepting, true, stop).await,
-                Purpose::Readiness => readiness::serve(accepting, unready_reason, stop).await,
+                Purpose::Readiness => readiness::serve(accepting, status, stop).await,
             }
         });
         Ok(Listener {
@@ -301,27 +303,30 @@ impl Server {
         }
     }
 
-    /// Makes the node unready once its daemon is absent, and its data path is broken or a request
+    /// Makes the node unready once its daemon is absent, and other nodes are better targets or a request
     /// shows that the backends have changed. The absence alone must not count, because all daemons may
     /// be stopped together. The next daemon's configuration ends it.
     async fn check_without_daemon(&self) {
+        let publish = |reason: Option<&str>| {
+            self.readiness_status.send_replace(readiness::Status {
+                unready_reason: reason.map(str::to_owned),
+                is_daemon_stopped: true,
+            });
+        };
         let mut has_daemon = self.has_daemon.subscribe();
         while has_daemon.wait_for(|it| !it).await.is_ok() {
             let undelivered = self.proxy.undelivered_requests();
             let withdraw = async {
                 sleep(DAEMON_ABSENT_AFTER).await;
                 let readiness = self.readiness.borrow().clone();
+                // Other nodes must not count this one as a better target during its first check.
+                publish(readiness.unready_reason.as_deref());
                 while self.proxy.undelivered_requests() == undelivered {
-                    let reason = if self_check::should_withdraw(&readiness).await {
-                        Some("the daemon is stopped, and the node's network is broken".to_owned())
-                    } else {
-                        readiness.unready_reason.clone()
-                    };
-                    self.unready_reason.send_replace(reason);
+                    let reason = self_check::unready_reason(&readiness).await;
+                    publish(reason.or(readiness.unready_reason.as_deref()));
                     sleep(HEARTBEAT).await;
                 }
-                let reason = "the daemon is stopped, and the backends have changed";
-                self.unready_reason.send_replace(Some(reason.to_owned()));
+                publish(Some("the daemon is stopped, and the backends have changed"));
                 std::future::pending().await
             };
             tokio::select! {
