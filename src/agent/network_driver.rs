@@ -79,6 +79,12 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the source address of this host's route to an address. `None` if there is no route, or
+    /// this driver carries no packets.
+    fn route_source(&self, _to: Ipv4Addr) -> Option<IpAddr> {
+        None
+    }
+
     /// Tests whether a TCP port answers, unnoticed by its application. `None` if this driver carries
     /// no packets.
     async fn connect(&self, _to: SocketAddr) -> Option<io::Result<()>> {

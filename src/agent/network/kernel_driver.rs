@@ -103,6 +103,10 @@ impl NetworkDriver for NetDriver {
         Some(u16::try_from(mtu).unwrap_or(u16::MAX))
     }
 
+    fn route_source(&self, to: Ipv4Addr) -> Option<IpAddr> {
+        probe::route_source(to.into()).ok()
+    }
+
     async fn connect(&self, to: SocketAddr) -> Option<io::Result<()>> {
         Some(probe::tcp_syn(to, PROBE_DEADLINE).await)
     }

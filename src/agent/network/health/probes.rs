@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -45,6 +45,8 @@ pub(crate) struct PeerTarget {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PathFault {
     NoReply,
+    /// The host's route to the peer does not lead into the overlay.
+    Misrouted,
     NoTcp,
     /// Small packets pass. `largest` is the size of the largest that did, once that is known.
     LargePacketsLost {
@@ -56,6 +58,7 @@ impl PeerTarget {
     pub(super) fn describe(&self, fault: PathFault) -> String {
         let Self {
             peer,
+            address,
             network,
             port,
             packet_size,
@@ -69,6 +72,11 @@ impl PeerTarget {
                     "no reply from {path}; check that UDP port {port} is open between the nodes"
                 )
             }
+            PathFault::Misrouted => format!(
+                "no reply from {path}, because this host routes {address} to another interface; \
+                 exempt the network's subnet from the route or rule that \"ip route get {address}\" \
+                 shows, such as a VPN's"
+            ),
             PathFault::NoTcp => format!(
                 "TCP does not reach {path}, although pings do; check the firewalls of both nodes, \
                  and whether their interfaces corrupt checksums (ethtool -K DEVICE tx off)"
@@ -185,7 +193,9 @@ impl Prober {
             }
             faults.push(match second_results.next() {
                 // A host that ignores all echo requests still answers TCP.
-                Some((false, has_tcp)) => (!has_tcp).then_some(PathFault::NoReply),
+                Some((false, true)) => None,
+                Some((false, false)) if self.is_misrouted(target) => Some(PathFault::Misrouted),
+                Some((false, false)) => Some(PathFault::NoReply),
                 _ if has_measured => Some(PathFault::LargePacketsLost { largest: None }),
                 _ => {
                     has_measured = true;
@@ -194,6 +204,15 @@ impl Prober {
             });
         }
         faults
+    }
+
+    fn is_misrouted(&self, target: &PeerTarget) -> bool {
+        let Some(IpAddr::V4(source)) = self.driver.route_source(target.address) else {
+            return false;
+        };
+        let assignment = self.assignment.borrow().clone();
+        let mut networks = assignment.iter().flat_map(|it| &it.networks);
+        networks.any(|it| it.subnet.contains(target.address) && !it.subnet.contains(source))
     }
 
     /// Finds the largest packet that reaches a target. Returns `None` if a full-size one does now.
