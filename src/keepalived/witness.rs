@@ -1,7 +1,8 @@
-//! Notices two candidates that both hold an address because they do not hear each other.
+//! Detects two candidates that both hold an address because they do not receive each other's
+//! advertisements.
 //!
-//! Neither of them can know that, but a third that hears both can, without a leader. Once it has taken
-//! the address, both hear a better claim and give up theirs.
+//! Neither of them can detect that, but a third that receives both can, without a leader. Once it has
+//! taken the address, both receive its higher priority and release the address.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::io;
@@ -19,9 +20,9 @@ const VRRP: i32 = 112;
 const CHANGES_MIN: u32 = 40;
 /// Advertisements in a row from one sender that show a single holder.
 const REPEATS_MIN: u32 = 10;
-/// A node that has taken over returns to its priority after this long without a rival, so that
-/// another can take over from it. The other witnesses must have done so before.
-const SILENCE: Duration = Duration::from_secs(5);
+/// A node that has taken over returns to its priority after this long without advertisements, so
+/// that another can take over from it. The other witnesses must have done so before.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limit on the packets that one check reads from a socket.
 const PACKETS_MAX: usize = 1_024;
 /// The longest IPv4 header, and the start of an advertisement.
@@ -35,18 +36,18 @@ pub struct Witness {
     senders: BTreeMap<IpAddr, Senders>,
 }
 
-/// Who has recently advertised one address.
+/// The recent senders of advertisements for one address.
 #[derive(Debug, Default)]
 struct Senders {
     last: Option<IpAddr>,
-    heard_at: Option<Instant>,
+    received_at: Option<Instant>,
     changes: u32,
     repeats: u32,
 }
 
 impl Witness {
     /// Reads what has arrived, and returns whether this node should outrank its equals. That stays so
-    /// while it holds the address and hears a rival, or the witnesses would take it in turns.
+    /// while it holds the address and another node advertises it, or the witnesses would take it in turns.
     pub fn should_take_over(&mut self, instances: &[Instance], held: &[IpAddr]) -> bool {
         let instances = Vec::from_iter(instances.iter().filter(|it| it.peers.len() >= 2));
         for is_ipv6 in [false, true] {
@@ -63,7 +64,7 @@ impl Witness {
             }
         }
         self.senders
-            .retain(|_, it| it.heard_at.is_some_and(|at| at.elapsed() < SILENCE));
+            .retain(|_, it| it.received_at.is_some_and(|at| at.elapsed() < IDLE_TIMEOUT));
         self.senders.values().any(|it| it.changes >= CHANGES_MIN)
     }
 
@@ -83,7 +84,7 @@ impl Witness {
             return;
         };
         let senders = self.senders.entry(instance.address).or_default();
-        senders.heard_at = Some(Instant::now());
+        senders.received_at = Some(Instant::now());
         if held.contains(&instance.address) {
             return;
         }
@@ -135,7 +136,7 @@ mod tests {
     }
 
     /// Returns whether node 1 takes over after 3 s of advertisements from each of `senders`.
-    fn hear(witness: &mut Witness, senders: &[u8], held: &[IpAddr], ttl: u8) -> bool {
+    fn takes_over_after(witness: &mut Witness, senders: &[u8], held: &[IpAddr], ttl: u8) -> bool {
         let instance = Instance {
             address: host(10),
             router_id: ROUTER_ID,
@@ -158,27 +159,28 @@ mod tests {
     #[test]
     fn a_node_takes_over_from_two_holders_until_another_holds_alone() {
         let mut witness = Witness::default();
-        assert!(hear(&mut witness, &[2, 3], &[], 255));
-        // One of them hears nobody.
-        assert!(hear(&mut witness, &[2], &[host(10)], 255));
-        assert!(!hear(&mut witness, &[3], &[], 255));
+        assert!(takes_over_after(&mut witness, &[2, 3], &[], 255));
+        // One of them receives no advertisements.
+        assert!(takes_over_after(&mut witness, &[2], &[host(10)], 255));
+        assert!(!takes_over_after(&mut witness, &[3], &[], 255));
     }
 
     #[test]
-    fn a_holder_without_rivals_returns_to_its_priority() {
+    fn a_sole_holder_returns_to_its_priority() {
         let mut witness = Witness::default();
-        assert!(hear(&mut witness, &[2, 3], &[], 255));
-        witness.senders.get_mut(&host(10)).unwrap().heard_at = Some(Instant::now() - SILENCE);
-        assert!(!hear(&mut witness, &[], &[host(10)], 255));
+        assert!(takes_over_after(&mut witness, &[2, 3], &[], 255));
+        witness.senders.get_mut(&host(10)).unwrap().received_at =
+            Some(Instant::now() - IDLE_TIMEOUT);
+        assert!(!takes_over_after(&mut witness, &[], &[host(10)], 255));
     }
 
     #[test]
     fn moves_and_foreign_packets_cause_no_takeover() {
         let mut witness = Witness::default();
         for holder in [2, 3].repeat(50) {
-            assert!(!hear(&mut witness, &[holder], &[], 255));
+            assert!(!takes_over_after(&mut witness, &[holder], &[], 255));
         }
-        assert!(!hear(&mut witness, &[2, 4], &[], 255));
-        assert!(!hear(&mut witness, &[2, 3], &[], 254));
+        assert!(!takes_over_after(&mut witness, &[2, 4], &[], 255));
+        assert!(!takes_over_after(&mut witness, &[2, 3], &[], 254));
     }
 }
