@@ -5,13 +5,14 @@ use std::fs;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
-use testhosts::{LocalNode, Output, eventually};
+use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::helpers::{
     WAIT_LIMIT, cluster, config_names, converged, create_config, create_config_with_retry, id,
     leader, run, settled, text,
 };
 use super::refusal::command;
+use super::twins::change_settings;
 
 /// Maps each running task on a node to its container.
 fn containers_on(node: &str, tasks: &[Value]) -> BTreeMap<String, String> {
@@ -82,6 +83,39 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
     converged(&local[1], "web", 8).unwrap();
     survivor.kill().unwrap();
     create_config_with_retry(&local[1], "without-it").unwrap();
+}
+
+#[test]
+fn nodes_that_all_have_new_addresses_reconnect_after_a_recovery() {
+    let local = cluster(2, 3).unwrap();
+    let first = &local[0];
+    let ids = || Vec::from_iter(local.iter().map(|node| id(node).unwrap()));
+    let before = ids();
+    // These never start, and only reserve ports.
+    let reserved = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
+    for node in local.iter() {
+        node.kill().unwrap();
+    }
+    for (node, new) in local.iter().zip(reserved.iter()) {
+        change_settings(node, |settings| {
+            settings["listen"] = json!(new.address());
+            settings["advertise"] = json!(new.address());
+        });
+        node.start().unwrap();
+    }
+    run(first, "recover --yes");
+    let token = run(first, "join-token -q worker");
+    let join = format!("join --token {token} {}", reserved[0].address());
+    let with_other_address = format!("{join} --advertise-addr 127.0.0.9");
+    let refusal = command(&with_other_address, 1, &["cannot change"]);
+    refusal.verify(&local[2]).unwrap();
+    for index in [1, 2] {
+        run(&local[index], &join);
+    }
+    settled(&[first, &local[1]], 3).unwrap();
+    assert_eq!(ids(), before);
+    let repeated = command(&join, 4, &["already part of a swarm"]);
+    repeated.verify(&local[2]).unwrap();
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn copy_disk(of: &LocalNode, to: &LocalNode) {
 }
 
 /// Edits the settings of a stopped daemon.
-fn change_settings(of: &LocalNode, change: impl FnOnce(&mut Value)) {
+pub(super) fn change_settings(of: &LocalNode, change: impl FnOnce(&mut Value)) {
     let path = of.state_dir().join("node/settings.json");
     let mut settings: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     change(&mut settings);

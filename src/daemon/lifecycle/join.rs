@@ -12,7 +12,7 @@ use swarmr_net::error_chain;
 use swarmr_net::identity::{NodeIdentity, NodeKey, Token};
 use swarmr_net::quic::{Endpoint, call};
 use swarmr_protocol::join::{self, AdmitReply, AdmitRequest, Grant, JoinReply};
-use swarmr_protocol::{ADMIT, ANSWER_BYTES_MAX, JOIN};
+use swarmr_protocol::{ADMIT, ANSWER_BYTES_MAX, CONTROL, JOIN};
 use swarmr_spec::{Nanos, NodeId, Role, Timestamp};
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
@@ -33,6 +33,8 @@ const RESPONSE_DEADLINE: Duration = Duration::from_secs(20);
 /// How long `join` waits for a new manager to become a voter. After that it continues in the
 /// background.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
+/// How long a member waits for a session at a manager's new address.
+const SESSION_DEADLINE: Duration = Duration::from_secs(20);
 /// Maximum clock skew for joining. New certificates are backdated by the same amount.
 const CLOCK_SKEW_MAX: Nanos = Nanos::from_secs(3600);
 
@@ -167,16 +169,17 @@ impl Daemon {
     }
 }
 
-/// Handles `join` on a node that is already a member. That is an error, unless the node missed an
-/// emergency root CA rotation and trusts no manager. In that case the token identifies the current
-/// root CA, and the managers identify the node by its key, so the node keeps its ID and its tasks.
+/// Handles `join` on a node that is already a member. That is an error, unless the node knows no
+/// manager's address, or missed an emergency root CA rotation and trusts no manager. In the latter case
+/// the token identifies the current root CA, and the managers identify the node by its key. Either way
+/// the node keeps its ID and its tasks.
 async fn rejoin(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleError> {
     let token = Token::parse(&request.token).ok();
     let (Some(token), Some(identity)) = (token, node.identity()) else {
         return Err(LifecycleError::AlreadyMember);
     };
     if identity.trusts(token.digest()) {
-        return Err(LifecycleError::AlreadyMember);
+        return reconnect(node, request).await.map(|()| node.id);
     }
     let remote = remote(&request.remote_addrs)?;
     let renewed = certificate::renew_under_root(node, &identity, *token.digest(), &remote).await;
@@ -186,6 +189,61 @@ async fn rejoin(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleE
             LifecycleError::AlreadyMember
         ))
     })
+}
+
+/// Connects a member that has lost its cluster to a manager whose address it does not know. They
+/// authenticate each other by their certificates.
+async fn reconnect(node: &Node, request: &JoinRequest) -> Result<(), LifecycleError> {
+    let mut has_session = node.agent.has_session();
+    if *has_session.borrow() {
+        return Err(LifecycleError::AlreadyMember);
+    }
+    let remote = remote(&request.remote_addrs)?;
+    let previous = node.known_managers();
+    let own = node.settings().advertise;
+    let requested = addresses(&request.listen_addr, &request.advertise_addr)?.advertise;
+    if let Some(requested) = requested.filter(|it| *it != own) {
+        return Err(LifecycleError::Invalid(format!(
+            "this node is already part of a swarm, and join cannot change its --advertise-addr from {own} \
+             to {requested}; omit the option, or leave and join again"
+        )));
+    }
+    let unreachable = |reason: &str| {
+        LifecycleError::Unreachable(format!(
+            "this node is already part of a swarm, but cannot reconnect to it through {remote}: {reason}"
+        ))
+    };
+    let connection = node
+        .endpoint
+        .connect_any_manager(remote.as_str(), CONTROL, JOIN_DEADLINE)
+        .await
+        .map_err(|error| {
+            // The original command was repeated while its manager is down.
+            if previous.iter().any(|it| it.addr == remote) {
+                return LifecycleError::AlreadyMember;
+            }
+            unreachable(&error_chain(&error))
+        })?;
+    let peer = connection.peer();
+    let manager = ManagerAddr {
+        node: peer.node_id().unwrap_or_default().parse().map_err(failed)?,
+        addr: peer.addr.to_string(),
+    };
+    drop(connection);
+    if manager.node == node.id || previous.contains(&manager) {
+        return Err(LifecycleError::AlreadyMember);
+    }
+    // The first assignment lists the other managers.
+    node.set_managers(vec![manager]).map_err(failed)?;
+    let session = timeout(SESSION_DEADLINE, has_session.wait_for(|it| *it));
+    if session.await.is_ok() {
+        return Ok(());
+    }
+    node.set_managers(previous).map_err(failed)?;
+    Err(unreachable(
+        "that manager knows no leader that this node can reach. If the managers have lost their quorum \
+         because their addresses have changed, run swarmr recover on that manager, and then join again",
+    ))
 }
 
 async fn request_certificate(

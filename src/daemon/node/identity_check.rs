@@ -70,7 +70,8 @@ pub(crate) async fn follow(
                     addr = %node.settings().advertise,
                     "no other manager can reach this one at its recorded address, so it cannot participate in the \
                      Raft group. If its address has changed and the others have no quorum to record that, restore \
-                     the previous address, or run swarmr recover on one of the managers"
+                     the previous address, or run swarmr recover on one of the managers and swarmr join on the \
+                     other nodes"
                 );
             }
             Some(Found::Nobody) | None => {}

@@ -57,7 +57,9 @@ fn may_be_rehearsal(state: &State, leader: NodeId) -> bool {
 
 async fn notify(store: &Store, previous: &FormerManager, request: &ControlRequest) {
     let node = previous.node;
-    let addr = &previous.addr;
+    // Its agent may have reported a new address since the recovery.
+    let current = store.state().node(node).map(|it| it.addr.clone());
+    let addr = current.as_ref().unwrap_or(&previous.addr);
     match ask(store.pool(), node, addr, request, RESPONSE_DEADLINE).await {
         Ok(ControlResponse::Done) => {
             tracing::info!(%node, "notified a previous manager that the cluster was recovered without it");
