@@ -282,6 +282,27 @@ fn a_restored_cluster_finds_the_first_backup_since_a_volume_was_restored() {
 }
 
 #[test]
+fn extended_a_backup_does_not_replace_the_later_copy_of_a_lost_volume() {
+    let local = database();
+    let manager = &local[0];
+    let _offsite = back_up(&local);
+    let state = ClusterBackup::create(manager);
+    run(manager, "volume move --quiet rows n1");
+    fs::write(directory(manager).join("row"), "newer").unwrap();
+    local[1].kill().unwrap();
+    state.restore(manager);
+    wait_for_output(manager, "status", "two copies of volume rows");
+    run(manager, "node rm --force n2");
+    let refusal = stderr(manager, "volume restore --lost --stop --force", 4);
+    assert!(
+        refusal.contains("`swarmr volume bind rows n1`"),
+        "{refusal}"
+    );
+    run(manager, "volume bind rows n1");
+    wait_for_row(&local, Some("newer"));
+}
+
+#[test]
 fn a_volume_fails_over_if_its_node_dies_during_a_restore() {
     let local = replicated_database("--stop-grace-period 1h db-stubborn:1");
     let manager = &local[0];

@@ -152,6 +152,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     // The listing has taken seconds.
     let state = api.read_unrestricted().await?;
     if source == name && request.id.is_empty() && request.time.is_empty() {
+        check_no_later_copy(&state, name)?;
         check_no_newer_replica(&state, name, backup.time)?;
     }
     let node = choose_node(api, &state, name, non_empty(&request.node))?;
@@ -210,6 +211,20 @@ async fn record_restore(api: &Api, name: String, node: NodeId, backup: Option<Re
     {
         tracing::warn!(?error, "cannot record that a backup was restored");
     }
+}
+
+/// A restored state may bind a lost node, although the volume has since moved or failed over to another.
+fn check_no_later_copy(state: &State, name: &str) -> Result<(), ApiError> {
+    let later = state.newer_copy(name);
+    let Some(later) = later.filter(|_| state.is_volume_lost(name)) else {
+        return Ok(());
+    };
+    let host = state.volume_host(name, later);
+    let problem = format!(
+        "node {host} has a copy that was used later than the lost one. Use it with `swarmr volume \
+         bind {name} {host}`, or give it up by selecting a backup with --time"
+    );
+    Err(refused(name, problem).into())
 }
 
 /// A restore supersedes the replicas, which may be all that is left of a lost volume's later writes.
