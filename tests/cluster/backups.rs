@@ -542,6 +542,52 @@ fn extended_the_lost_volumes_of_a_task_are_restored_to_one_node_and_one_time() {
 }
 
 #[test]
+fn extended_a_task_starts_on_volumes_of_different_times_only_on_request() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let volumes = ["rows", "wal"];
+    let mounts = "--mount src=rows,dst=/rows --mount src=wal,dst=/wal";
+    run(manager, &format!("service create --name db {mounts} db:1"));
+    let write = |content: &str| {
+        for volume in volumes {
+            fs::write(row(manager, volume), content).unwrap();
+        }
+    };
+    let read = || volumes.map(|it| read_row(manager, it));
+    let restore = |words: &str| format!("volume restore --from offsite --stop --force {words}");
+    write("first");
+    let _offsite = Offsite::create(manager);
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "rows");
+    wait_for_first_backup(&local, "wal");
+    write("mistake");
+
+    let refusal = swarmr(manager, &restore("rows"));
+    assert!(
+        !refusal.succeeded() && refusal.stderr.contains("db also mounts wal"),
+        "{refusal}"
+    );
+    assert_eq!(read(), ["mistake", "mistake"]);
+    let hint = |start: &str| {
+        let mut quoted = refusal.stderr.split('`');
+        quoted.find(|it| it.starts_with(start)).unwrap()
+    };
+    let alone = swarmr(manager, &restore(&format!("rows {}", hint("--id"))));
+    assert!(
+        alone.succeeded() && alone.stderr.contains("warning: db also mounts wal"),
+        "{alone}"
+    );
+    assert_eq!(read(), ["first", "mistake"]);
+
+    run(manager, "service stop db");
+    for volume in volumes {
+        run(manager, &restore(&format!("{volume} {}", hint("--time"))));
+    }
+    run(manager, "service start db");
+    assert_eq!(read(), ["first", "first"]);
+}
+
+#[test]
 fn extended_the_password_is_changed_as_the_manual_describes() {
     let local = cluster(1, 1).unwrap();
     let manager = &local[0];
@@ -715,6 +761,7 @@ fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_aft
     fs::write(row(new, "db"), "later").unwrap();
     run(new, "backup run");
     assert_eq!(lineages(), 2);
+    run(new, "service stop app");
     run(new, "volume restore db --from offsite --stop --force");
     assert_eq!(read_row(new, "db"), "later");
 }
