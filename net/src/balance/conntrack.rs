@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use rtnetlink::sys::Socket;
@@ -12,7 +12,7 @@ use socket2::SockRef;
 use thiserror::Error;
 
 use super::conntrack_message::{Flow, NetlinkResponse, answers, delete, dump, get};
-use super::{Addresses, Protocol, UdpTargets};
+use super::{Addresses, Protocol, UdpTargets, reset};
 use crate::overlay::Range;
 
 const ENOENT: i32 = 2;
@@ -156,8 +156,8 @@ impl Balanced {
     }
 
     /// Deletes the flows whose backend is neither in `serving` (accepts new connections) nor in
-    /// `held` (keeps its existing ones). Returns the flows that a held backend has not answered
-    /// yet.
+    /// `held` (keeps its existing ones), and resets those that are open. Returns the flows that a
+    /// held backend has not answered yet.
     pub async fn forget_stale(
         self,
         serving: &BTreeSet<Ipv4Addr>,
@@ -165,7 +165,7 @@ impl Balanced {
     ) -> Result<Unanswered, ConntrackError> {
         let (stale, unanswered) = self.classify(serving, held);
         if !stale.is_empty() {
-            run_blocking(move || forget(&open()?, &stale)).await?;
+            run_blocking(move || forget_and_reset(&open()?, &stale)).await?;
         }
         Ok(unanswered)
     }
@@ -302,6 +302,19 @@ fn forget(socket: &Socket, flows: &[Flow]) -> Result<usize, ConntrackError> {
         deleted += usize::from(existed(exchange(socket, &delete(flow), |_| {}))?);
     }
     Ok(deleted)
+}
+
+fn forget_and_reset(socket: &Socket, flows: &[Flow]) -> Result<(), ConntrackError> {
+    forget(socket, flows)?;
+    for flow in flows.iter().filter(|it| it.is_established) {
+        let server = SocketAddr::new(flow.original_destination, flow.port);
+        let client = SocketAddr::new(flow.source, flow.source_port);
+        // The server's address may have left this host, as a floating one does.
+        if let Err(error) = reset::provoke(server, client) {
+            tracing::debug!(%error, %server, %client, "cannot reset a connection");
+        }
+    }
+    Ok(())
 }
 
 fn is_unanswered(socket: &Socket, flow: &Flow) -> Result<bool, ConntrackError> {

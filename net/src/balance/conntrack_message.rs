@@ -25,6 +25,7 @@ const FLAG_DUMP: u16 = 0x300;
 const TUPLE_ORIGINAL: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
 const STATUS: u16 = 3;
+const PROTOCOL_INFO: u16 = 4;
 const ID: u16 = 12;
 const ZONE: u16 = 18;
 const TUPLE_ADDRESSES: u16 = 1;
@@ -33,7 +34,13 @@ const TUPLE_PROTOCOL: u16 = 2;
 const SOURCE: [u16; 2] = [1, 3];
 const DESTINATION: [u16; 2] = [2, 4];
 const PROTOCOL_NUMBER: u16 = 1;
+const SOURCE_PORT: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
+const INFO_TCP: u16 = 1;
+const TCP_STATE: u16 = 1;
+
+/// The TCP state after the handshake, and before either side closes.
+const ESTABLISHED: u8 = 3;
 
 /// Status bit: a packet was seen in the reply direction.
 const SEEN_REPLY: u32 = 0x2;
@@ -48,6 +55,7 @@ const TYPE_BITS: u16 = 0x3fff;
 pub(super) struct Flow {
     /// Source address of the first packet.
     pub(super) source: IpAddr,
+    pub(super) source_port: u16,
     /// Original destination address of the first packet.
     pub(super) original_destination: IpAddr,
     pub(super) port: u16,
@@ -59,6 +67,8 @@ pub(super) struct Flow {
     pub(super) seen_reply: bool,
     /// Whether its destination address or port was translated.
     pub(super) dnat: bool,
+    /// Whether it is a TCP connection that neither side has begun to close.
+    pub(super) is_established: bool,
     /// The raw attributes that identify the entry to the kernel.
     key: Vec<u8>,
 }
@@ -74,12 +84,14 @@ impl Flow {
     ) -> Self {
         Self {
             source: Ipv4Addr::new(198, 51, 100, 7).into(),
+            source_port: 40_000,
             original_destination: original_destination.into(),
             port,
             protocol: 6,
             answers: answers.into(),
             seen_reply,
             dnat: false,
+            is_established: false,
             key: Vec::new(),
         }
     }
@@ -177,16 +189,24 @@ fn flow(attributes: &[u8]) -> Option<Flow> {
     let original = find(attributes, TUPLE_ORIGINAL)?;
     let reply = find(attributes, TUPLE_REPLY)?;
     let protocol = find(original, TUPLE_PROTOCOL)?;
-    let port = find(protocol, DESTINATION_PORT).and_then(|it| number(it, 0));
+    let port = |kind| {
+        let bytes = find(protocol, kind).and_then(|it| number(it, 0));
+        bytes.map_or(0, u16::from_be_bytes)
+    };
+    let tcp_state = [PROTOCOL_INFO, INFO_TCP, TCP_STATE]
+        .into_iter()
+        .try_fold(attributes, find);
     let status = find(attributes, STATUS).and_then(|it| number(it, 0));
     Some(Flow {
         source: address(original, SOURCE)?,
+        source_port: port(SOURCE_PORT),
         original_destination: address(original, DESTINATION)?,
-        port: u16::from_be_bytes(port.unwrap_or([0; 2])),
+        port: port(DESTINATION_PORT),
         protocol: *find(protocol, PROTOCOL_NUMBER)?.first()?,
         answers: address(reply, SOURCE)?,
         seen_reply: u32::from_be_bytes(status.unwrap_or([0; 4])) & SEEN_REPLY != 0,
         dnat: u32::from_be_bytes(status.unwrap_or([0; 4])) & DST_NAT != 0,
+        is_established: tcp_state.and_then(<[u8]>::first) == Some(&ESTABLISHED),
         key,
     })
 }

@@ -42,6 +42,7 @@ mod proxy;
 mod redirect;
 mod relay;
 mod render;
+mod reset;
 mod return_path;
 mod ruleset;
 mod segment;

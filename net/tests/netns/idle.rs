@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
 use net::balance::ProxyProtocol;
 
-use crate::lab::{WAIT, exec, inside};
+use crate::lab::{WAIT, WAIT_LIMIT, exec, inside};
 use crate::site::Site;
 
 const DAY_S: u64 = 24 * 3600;
@@ -63,5 +63,31 @@ fn idle_connection_stays_in_conntrack_for_days_on_every_host() {
         client.set_nonblocking(true).unwrap();
         let silent = client.read(&mut output).unwrap_err();
         assert_eq!((output, silent.kind()), (*b"!", ErrorKind::WouldBlock));
+    }
+}
+
+#[test]
+fn client_that_only_reads_is_reset_when_its_backend_is_lost() {
+    let mut site = Site::dual();
+    let _server = inside(&site.containers[2], || {
+        TcpListener::bind("[::]:8080").unwrap()
+    });
+    let outside = site.lab.outside();
+    let member = site.containers[0].clone();
+    let paths = [
+        (&member, SocketAddr::from((site.overlay.ip(100), 8080))),
+        (&member, SocketAddr::from((site.overlay.ip6(100), 8080))),
+        (&outside, SocketAddr::from((site.lab.hosts[2].address, 80))),
+    ];
+    // The reset comes from the client's node, or from the remaining backend.
+    for remaining in [&[][..], &[12]] {
+        site.apply(&[site.vip(&[21])], &[site.port(80, &[21])]);
+        let clients = paths.map(|(netns, to)| inside(netns, || TcpStream::connect(to)).unwrap());
+        site.apply(&[site.vip(remaining)], &[site.port(80, remaining)]);
+        for (mut client, (_, to)) in clients.into_iter().zip(paths) {
+            client.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+            let error = client.read(&mut [0]).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{to}");
+        }
     }
 }
