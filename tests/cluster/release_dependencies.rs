@@ -115,3 +115,50 @@ fn a_migration_waits_for_the_update_of_any_dependency() -> Result<()> {
     }
     Ok(())
 }
+
+/// A restore stops and starts the services that mount its volume.
+#[test]
+fn a_skipped_migration_that_was_stopped_and_started_runs_once() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let file = |database: &str, migration: &str, web: &str| {
+        let mut web = service(web);
+        web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
+        let mut migrate = service(migration);
+        migrate["depends_on"] = json!(["db"]);
+        json!({"db": service(database), "migrate": migrate, "web": web})
+    };
+    deploy(node, "-q", &file("db:1", "once:1", "web:1"))?.ok()?;
+    let failed = deploy(node, "--rollback", &file("db:1", "once:2", "unstartable:2"))?;
+    assert!(!failed.succeeded(), "{failed}");
+    run(node, "service stop shop_migrate");
+    run(node, "service start --detach shop_migrate");
+    deploy(node, "-q", &file("pulls-for-2:3", "once:3", "web:3"))?.ok()?;
+    let mut runs = Vec::from_iter(tasks(&node.api(), "shop_migrate")?.iter().map(image));
+    runs.sort();
+    assert_eq!(runs, ["once:1", "once:2", "once:3"]);
+    Ok(())
+}
+
+/// Each slot is filled and updated in one plan, so two of its tasks have the same age.
+#[test]
+fn a_task_that_is_replaced_before_it_is_placed_causes_no_second_run() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let policy = "--restart-condition none --update-parallelism 0 --update-monitor 2s";
+    run(
+        node,
+        &format!("service create --name task --replicas 8 {policy} once:1"),
+    );
+    run(node, "service stop task");
+    run(node, "service update --detach --image once:2 task");
+    run(node, "service start --detach task");
+    eventually("the update has completed", WAIT_LIMIT, || {
+        let service = node.api().get("/services/task")?;
+        ensure!(text(&service, "/UpdateStatus/State") == "completed");
+        Ok(())
+    })?;
+    let tasks = tasks(&node.api(), "task")?;
+    assert_eq!(tasks.iter().filter(|it| image(it) == "once:2").count(), 8);
+    Ok(())
+}

@@ -86,14 +86,20 @@ pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> boo
             .service
             .started_at
             .is_some_and(|started_at| newest.meta.created_at < started_at);
-        newest.desired == DesiredState::Shutdown
-            && !stopped_since
+        let is_final = !stopped_since
             && newest.preempted_by.is_none()
             && if newest.has_ended() {
                 !allows_restart(newest, &policy)
             } else {
                 !is_reschedulable(newest, &policy)
-            }
+            };
+        // Filling the slot would run an earlier release's migration while the update waits for its turn.
+        let is_superseded = || {
+            reconciler.job.is_none()
+                && !reconciler.is_clean(newest)
+                && reconciler.state.is_migration(reconciler.service)
+        };
+        newest.desired == DesiredState::Shutdown && (is_final || is_superseded())
     })
 }
 

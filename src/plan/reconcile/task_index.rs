@@ -48,6 +48,23 @@ struct Group {
     end: usize,
 }
 
+/// The order of a slot's tasks. One plan can create a task and replace it at once, which gives both the
+/// same time. Taking the first for the newest would make a finished slot look vacant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Age {
+    created_at: Timestamp,
+    was_kept: bool,
+}
+
+impl Age {
+    fn of(task: &Task) -> Self {
+        Self {
+            created_at: task.meta.created_at,
+            was_kept: task.node.is_some() || task.is_wanted(),
+        }
+    }
+}
+
 /// A slot that hashes as whole words. The derived hash feeds the variant byte by byte.
 #[derive(Debug, PartialEq, Eq)]
 struct SlotKey(Slot);
@@ -68,8 +85,8 @@ impl<'a> TaskIndex<'a> {
     pub(crate) fn of(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Self {
         // Few of the tasks are in the CPU cache. Short loops let their loads overlap.
         let tasks: Vec<&Arc<Task>> = tasks.collect();
-        let mut ages: Vec<(Slot, Timestamp, usize)> = (tasks.iter().enumerate())
-            .map(|(position, task)| (task.slot, task.meta.created_at, position))
+        let mut ages: Vec<(Slot, Age, usize)> = (tasks.iter().enumerate())
+            .map(|(position, task)| (task.slot, Age::of(task), position))
             .collect();
         let entry = |task| Entry {
             stored: Some(task),
@@ -240,7 +257,7 @@ impl Entry<'_> {
 
 /// Sorts tasks by slot with a counting sort. Returns `false` and does nothing unless all slots are
 /// replicas with reasonably small numbers.
-fn counting_sort(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
+fn counting_sort<A: Copy + Ord>(ages: &mut Vec<(Slot, A, usize)>) -> bool {
     let limit = ages.len() * 2 + 16;
     let number = |slot: Slot| match slot {
         Slot::Replica(number) => usize::try_from(number)
