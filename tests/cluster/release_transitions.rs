@@ -146,10 +146,17 @@ fn routed(image: &str, routes: &[&str]) -> Value {
 
 #[test]
 fn an_update_waits_for_the_service_that_takes_over_its_route() -> Result<()> {
-    for depends_on in [json!([]), json!(["app"])] {
+    for (depends_on, exists) in [
+        (json!([]), false),
+        (json!(["app"]), false),
+        (json!(["app"]), true),
+    ] {
         let local = cluster(1, 1)?;
         let node = &local[0];
-        let before = json!({"app": routed("app:1", &["shop.test=80"])});
+        let mut before = json!({"app": routed("app:1", &["shop.test=80"])});
+        if exists {
+            before["front"] = service("front:1", None);
+        }
         deploy(node, "--timeout 60s", &before)?;
         let mut front = routed("listens-after-3:1", &["shop.test=80"]);
         front["depends_on"] = depends_on;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use swarmr_spec::Nanos;
-use swarmr_spec::extension::dependency::Condition;
+use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::release_progress::cannot_overlap;
 use swarmr_state::objects::service::Rollout;
@@ -48,40 +48,53 @@ fn is_awaited(reconciler: &ServiceReconciler<'_>, successor: &Service) -> bool {
     let state = reconciler.state;
     let service = reconciler.service;
     let mut specs = service.specs.values();
-    let may_need_update = waits_for(state, successor, service)
-        || specs.any(|spec| cannot_overlap(spec, &successor.spec))
+    let competes = specs.any(|spec| cannot_overlap(spec, &successor.spec))
         || state
             .convergence(successor, reconciler.now)
             .is_unschedulable();
-    if !may_need_update {
+    if !competes && !leads_to(state, vec![successor], service) {
         return true;
     }
-    // A new service often starts against the old tasks. Two updates would wait for each other.
-    !is_updating(successor)
-        && state
-            .tasks_of(successor.id)
-            .all(|task| !task.has_failed() && reconciler.now < task.meta.updated_at + STALL_TIMEOUT)
+    // Two updates would wait for each other. A dependency that only orders the start holds up no update.
+    let awaited = prerequisites(state, successor, |dependency| dependency.on_update);
+    if is_updating(successor) && (competes || leads_to(state, awaited, service)) {
+        return false;
+    }
+    // The successor often starts against the old tasks.
+    state
+        .tasks_of(successor.id)
+        .filter(|task| task.spec_version == successor.spec_version && !task.is_serving())
+        .all(|task| !task.has_failed() && reconciler.now < task.meta.updated_at + STALL_TIMEOUT)
 }
 
 fn is_updating(service: &Service) -> bool {
     service.rollout.as_ref().is_some_and(Rollout::is_unfinished)
 }
 
-/// Returns whether dependencies and moved routes lead from one service to another.
-fn waits_for(state: &State, from: &Service, to: &Service) -> bool {
+/// Returns the chosen dependencies of a service, and the services that take over its routes.
+fn prerequisites<'a>(
+    state: &'a State,
+    service: &Service,
+    is_chosen: fn(&Dependency) -> bool,
+) -> Vec<&'a Service> {
+    let extensions = service.spec.swarmr.iter();
+    extensions
+        .flat_map(|extension| &extension.depends_on)
+        .filter(|dependency| is_chosen(dependency))
+        .filter_map(|dependency| state.find_service_named(&dependency.service))
+        .chain(state.unready_route_successors(service))
+        .collect()
+}
+
+/// Returns whether dependencies and moved routes lead from one of the `pending` services to another.
+fn leads_to<'a>(state: &'a State, mut pending: Vec<&'a Service>, to: &Service) -> bool {
     let mut seen = BTreeSet::new();
-    let mut pending = vec![from];
     while let Some(next) = pending.pop() {
         if next.id == to.id {
             return true;
         }
         if seen.insert(next.id) {
-            let extensions = next.spec.swarmr.iter();
-            let dependencies = extensions.flat_map(|extension| &extension.depends_on);
-            pending.extend(
-                dependencies.filter_map(|dependency| state.find_service_named(&dependency.service)),
-            );
-            pending.extend(state.unready_route_successors(next));
+            pending.extend(prerequisites(state, next, |_| true));
         }
     }
     false
