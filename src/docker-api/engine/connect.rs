@@ -7,7 +7,7 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use swarmr_api_types::uri::encode;
-use swarmr_engine_client::Engine;
+use swarmr_engine_client::{Engine, boxed};
 use swarmr_http_server::error::{ApiError, engine_message};
 use swarmr_http_server::hop::{empty, wants_upgrade};
 use swarmr_http_server::query::Query;
@@ -86,6 +86,36 @@ pub(crate) async fn connect(
     headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));
     Ok(response)
+}
+
+/// Returns whether a container is known to refuse other hosts' connections to a port.
+pub(crate) async fn is_refused(engine: &Engine, container: &str, port: u16) -> bool {
+    if engine.is_local() {
+        let Ok(network) = network_of(engine, container).await else {
+            return false;
+        };
+        let connected = network.connect_external(port, CONNECT_DEADLINE).await;
+        return connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused);
+    }
+    let uri = format!(
+        "/containers/{}/connect?port={port}&loopback=false",
+        encode(container)
+    );
+    let headers = HeaderMap::from_iter([
+        (header::CONNECTION, HeaderValue::from_static("Upgrade")),
+        (header::UPGRADE, HeaderValue::from_static("tcp")),
+    ]);
+    let refusal = async {
+        let request = engine.request(Method::POST, &uri, headers, empty()).ok()?;
+        let response = engine.send(request).await.ok()?;
+        if response.status() != StatusCode::BAD_GATEWAY {
+            return None;
+        }
+        let (_, body) = engine.read(boxed(response)).await.ok()?;
+        // Nodes report the cause only as text.
+        Some(body["message"].as_str()?.contains("Connection refused"))
+    };
+    refusal.await.unwrap_or(false)
 }
 
 /// Opens the network namespace of a running container.

@@ -50,6 +50,9 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
             let mut task = wire::task::render(&task, &state);
             if is_docker_cli {
                 docker_wait::show_readiness(&mut task, is_waiting);
+                if is_waiting {
+                    docker_wait::await_rollback(&mut task, &state);
+                }
             }
             task
         })

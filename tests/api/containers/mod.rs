@@ -13,7 +13,7 @@ use swarmr::spec::{NodeId, TaskId};
 use swarmr::state::node::NodeState;
 use swarmr::state::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -266,6 +266,47 @@ async fn connect_tunnels_to_a_container_port_on_another_node() {
         "{}",
         refused.message()
     );
+}
+
+#[tokio::test]
+async fn a_route_may_not_ask_a_running_service_on_a_closed_port() {
+    for is_local in [true, false] {
+        let cluster = Cluster::start().await;
+        let server = &cluster.server;
+        let create = async |name: &str, route: String| {
+            let spec = json!({"Name": name, "Labels": {"swarmr.route": route},
+                "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
+            server.post("/services/create", &spec).await
+        };
+        create("login", "login.test=80".to_owned())
+            .await
+            .expect(201);
+        let login = server.control.state().find_service("login").unwrap().id;
+        let recorded = Recorded::load("api-1.41");
+        let (node, engine) = if is_local {
+            (recorded.node, &cluster.here)
+        } else {
+            (REMOTE_NODE, &cluster.there)
+        };
+        let slot = Slot::Replica(1);
+        let task = server
+            .control
+            .run_task(login, slot, node, TaskState::Running);
+        let labels = json!({"com.docker.swarm.task.id": task.to_string(),
+            "io.swarmr.cluster": recorded.cluster.to_string()});
+        engine.add_container(&container(task), 40, &labels);
+
+        // The fake engines' containers share this process's network namespace.
+        let open = TcpListener::bind("0.0.0.0:0").await.unwrap();
+        let closed = TcpSocket::new_v4().unwrap();
+        closed.bind("0.0.0.0:0".parse().unwrap()).unwrap();
+        let route = |port: u16| format!("app.test=80,forward-auth=login:{port}");
+        let refused = create("app", route(closed.local_addr().unwrap().port())).await;
+        let message = refused.expect(400).message();
+        assert!(message.contains("does not listen on port"), "{message}");
+        let accepted = create("app", route(open.local_addr().unwrap().port())).await;
+        accepted.expect(201);
+    }
 }
 
 #[tokio::test]

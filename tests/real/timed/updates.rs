@@ -34,13 +34,13 @@ fn check_updates(hosts: &Hosts) -> Result<()> {
         window.versions
     );
 
-    update(&[
+    let failed = update(&[
         "--image",
         IMAGE_BROKEN,
         "--update-failure-action",
         "rollback",
-    ])?
-    .ok()?;
+    ])?;
+    ensure!(failed.code == Some(1), "{failed}");
     let format = "{{.UpdateStatus.State}} {{.Spec.TaskTemplate.ContainerSpec.Image}}";
     let state = by
         .docker_on_swarmr(&["service", "inspect", "--format", format, "web"])?

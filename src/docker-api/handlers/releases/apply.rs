@@ -15,14 +15,14 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ConfigSpec, SecretSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
-use swarmr_state::{Feature, Reply, State};
+use swarmr_state::{Feature, Op, Reply, State};
 
 use super::plan::{Planned, Planner};
 use super::request::Request;
 use super::{created_response, find, require_services, rollback_problems};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::handlers::services::mounts;
+use crate::handlers::services::{auth_port, mounts};
 
 /// Number of services whose bind mounts are looked up concurrently.
 const CONCURRENCY: usize = 16;
@@ -66,6 +66,13 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
     match compute::run(|| api.check_release(&commit, &unrestricted)).await {
         // Only a caller who is allowed to mount a path may learn whether it exists.
         Ok(()) => {
+            // New content of a file can change the ports of a service whose spec is not written.
+            let renews = |op: &Op| matches!(op, Op::RenewSecret { .. } | Op::RenewConfig { .. });
+            if request.stack.is_some() && !commit.effects.iter().any(renews) {
+                let specs = Vec::from_iter(commit.written_services().map(|(_, spec)| spec));
+                let warnings = auth_port::check(api, &specs).await?;
+                preview.warnings.extend(warnings);
+            }
             let mut lookups = Vec::new();
             for (_, spec) in commit.written_services() {
                 lookups.push(mounts::missing(api, spec));

@@ -3,17 +3,54 @@
 //! The CLI polls the service until all tasks run or `UpdateStatus` is `completed` or `paused`, so
 //! the response to the poll gets a synthetic `UpdateStatus`. `docker service inspect` still shows
 //! the real status: it sets `insertDefaults`, and the poll does not. The CLI also knows nothing about
-//! readiness, which it is therefore shown in Docker's own fields.
+//! readiness, which it is therefore shown in Docker's own fields. It exits with 1 only for `paused`,
+//! so that is also how it is shown an update that was rolled back.
 
 use hyper::header::{HeaderMap, USER_AGENT};
 use swarmr_api_types::service::{Settled, UpdateStatus};
 use swarmr_api_types::{Service, Task};
 use swarmr_state::objects::service::RolloutState;
 use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Feature, State};
 
 pub(crate) fn is_docker_cli(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT);
     agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Docker-Client/"))
+}
+
+/// Returns the state of the service's rollout, if that undoes a failed update.
+fn automatic_rollback(service: &swarmr_state::Service) -> Option<RolloutState> {
+    let rollout = service.rollout.as_ref()?;
+    // A later rollback that only restores the scale records no revision.
+    let is_of_revision = service.revisions.last()?.at >= rollout.started_at;
+    (service.was_rolled_back() && is_of_revision).then_some(rollout.state)
+}
+
+/// Fails the wait once an automatic rollback has completed.
+pub(crate) fn fail_if_rolled_back(
+    service: &mut Service,
+    stored: &swarmr_state::Service,
+    state: &State,
+) {
+    // At lower levels, a completed rollback stays in the status of later commands.
+    if state.supports(Feature::RolloutStatusReset)
+        && automatic_rollback(stored) == Some(RolloutState::RollbackCompleted)
+        && let Some(update) = &mut service.update_status
+    {
+        update.state = RolloutState::Paused;
+        update.message = format!("the update was rolled back ({})", update.message);
+    }
+}
+
+/// Keeps the CLI waiting during an automatic rollback. It would report success once the old tasks have
+/// run for the monitor time, which can be before the rollback completes.
+pub(crate) fn await_rollback(task: &mut Task, state: &State) {
+    let service = state.service(task.service_id);
+    if task.status.state == TaskState::Running
+        && service.and_then(|it| automatic_rollback(it)) == Some(RolloutState::RollbackStarted)
+    {
+        task.status.state = TaskState::Starting;
+    }
 }
 
 pub(crate) fn end(service: &mut Service, settled: Option<Settled>) {

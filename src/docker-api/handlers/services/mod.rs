@@ -1,6 +1,7 @@
 //! Handlers for services.
 
 pub(crate) mod actions;
+pub(crate) mod auth_port;
 mod docker_stack;
 pub(crate) mod docker_wait;
 pub(crate) mod mounts;
@@ -67,6 +68,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     warnings.extend(reference_warnings(&state, &spec));
     warnings.extend(volumes::warnings(&state, id, &spec));
     warnings.extend(image_warnings(api, &spec));
+    warnings.extend(auth_port::check_request(api, &req.headers, &spec).await?);
     let missing = mounts::missing(api, &spec);
     let created = api.propose(Op::CreateService {
         id,
@@ -125,6 +127,7 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         service.swarmr.settled = settled();
     }
     if !insert_defaults && docker_wait::is_docker_cli(&req.headers) {
+        docker_wait::fail_if_rolled_back(&mut service, found, &state);
         docker_wait::end(&mut service, settled());
     }
     reply::ok(&service)
@@ -174,6 +177,7 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     warnings.extend(image_warnings(api, next));
     if matches!(change, ServiceChange::Spec(_)) {
         warnings.extend(request_warnings);
+        warnings.extend(auth_port::check_request(api, &req.headers, next).await?);
         warnings.extend(reference_warnings(&state, next));
         warnings.extend(admission::autoscale::replica_notice(
             &service, next, version,
