@@ -68,6 +68,9 @@ pub struct DesiredStack {
     /// Like `Secrets`.
     pub configs: Vec<Value>,
     pub services: Vec<ServiceSpec>,
+    /// The names of the services whose profiles are not enabled. They are neither changed nor pruned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disabled_services: Vec<String>,
     pub selector_services: Vec<SelectorServiceSpec>,
     pub network_policies: Vec<NetworkPolicySpec>,
     /// The value of `X-Registry-Auth` for each service that has one.

@@ -96,8 +96,7 @@ async fn prepare(
     let built = BuiltImages::substitute(options, stack, &existing, change_log).await?;
     let clients =
         images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
-    let is_obsolete =
-        |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
+    let is_obsolete = |service: &&Service| !stack.defines(&service.spec.name);
     for service in existing
         .iter()
         .filter(is_obsolete)
@@ -165,8 +164,7 @@ pub async fn deploy(
         .await?;
     }
     order::volume_owners_first(&mut stack.services);
-    let is_obsolete =
-        |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
+    let is_obsolete = |service: &&Service| !stack.defines(&service.spec.name);
     let obsolete = existing
         .iter()
         .filter(is_obsolete)

@@ -54,6 +54,7 @@ impl Plan {
                 .filter_map(|(spec, login)| Some((spec.name.clone(), login.clone()?)))
                 .collect(),
             services: stack.services,
+            disabled_services: stack.disabled_services,
             selector_services: stack.selector_services,
             network_policies: stack.network_policies,
             source,

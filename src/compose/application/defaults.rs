@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmr_spec::container::Healthcheck;
 use swarmr_spec::{Nanos, parse};
 
 use super::environment::routes;
@@ -22,13 +23,17 @@ const LONGEST_MONITOR: Nanos = Nanos::from_secs(180);
 
 /// Watches the application's workers for longer, because only an exit shows that one has failed to load.
 /// A backend such as php-fpm does not even exit, so it is watched until the server in front would notice.
-pub(super) fn monitor_workers(tree: &mut Node) {
+pub(super) fn monitor_workers(
+    tree: &mut Node,
+    stack: &str,
+    image_checks: &BTreeMap<String, Healthcheck>,
+) {
     let migrations: BTreeSet<String> = entries(tree, "services")
         .iter()
         .flat_map(|service| awaited_migrations(&service.node))
         .map(|migration| migration.key.clone())
         .collect();
-    let backends = backend_monitors(tree);
+    let backends = backend_monitors(tree, stack, image_checks);
     for service in entries_mut(tree, "services") {
         let node = &mut service.node;
         if migrations.contains(&service.key) || !is_unchecked_worker(node) {
@@ -53,15 +58,29 @@ pub(super) fn monitor_workers(tree: &mut Node) {
 }
 
 /// Returns how long the servers that depend on each service take to fail their health checks.
-fn backend_monitors(tree: &Node) -> BTreeMap<String, Nanos> {
+fn backend_monitors(
+    tree: &Node,
+    stack: &str,
+    image_checks: &BTreeMap<String, Healthcheck>,
+) -> BTreeMap<String, Nanos> {
     let mut monitors = BTreeMap::new();
-    for server in entries(tree, "services").iter().map(|entry| &entry.node) {
-        let Some(check) = health_check(server).filter(|_| is_server(server)) else {
-            continue;
+    for Entry {
+        key, node: server, ..
+    } in entries(tree, "services")
+    {
+        let (interval, retries) = match server.get("healthcheck") {
+            _ if !is_server(server) => continue,
+            Some(check) if is_true(check, "disable") => continue,
+            Some(check) => (
+                text(check, "interval").and_then(|it| parse::duration(it).ok()),
+                text(check, "retries").and_then(|it| it.parse::<i64>().ok()),
+            ),
+            None => match image_checks.get(&format!("{stack}_{key}")) {
+                Some(check) => (Some(check.interval), Some(check.retries)),
+                None => continue,
+            },
         };
-        let interval = text(check, "interval").and_then(|it| parse::duration(it).ok());
         let interval = interval.filter(|it| *it > Nanos::ZERO);
-        let retries = text(check, "retries").and_then(|it| it.parse::<i64>().ok());
         let retries = retries.filter(|it| *it > 0).unwrap_or(CHECK_RETRIES);
         let checks = interval.unwrap_or(CHECK_INTERVAL).0.saturating_mul(retries);
         let needed = Nanos(checks.saturating_add(CHECK_MARGIN.0)).min(LONGEST_MONITOR);

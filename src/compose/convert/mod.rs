@@ -57,6 +57,8 @@ pub struct Stack {
     pub configs: Vec<StackFile>,
     /// The service specs, which refer to networks, secrets and configs by name.
     pub services: Vec<ServiceSpec>,
+    /// The names of the services whose profiles are not enabled. Pruning keeps them.
+    pub disabled_services: Vec<String>,
     /// They refer to their networks by name.
     pub selector_services: Vec<SelectorServiceSpec>,
     pub network_policies: Vec<NetworkPolicySpec>,
@@ -64,6 +66,12 @@ pub struct Stack {
 }
 
 impl Stack {
+    /// Returns whether the files have a service, in any profile.
+    pub fn defines(&self, service: &str) -> bool {
+        self.services.iter().any(|spec| spec.name == service)
+            || self.disabled_services.iter().any(|name| name == service)
+    }
+
     /// Moves the objects that the file names explicitly, and the references to them, into a namespace,
     /// except the networks in `keep_networks`. The stack's own name must already be qualified.
     pub fn qualify(&mut self, namespace: &str, keep_networks: &[String]) {
@@ -275,6 +283,7 @@ pub(crate) fn convert(
         secrets: scope.secrets.values().cloned().collect(),
         configs: scope.configs.values().cloned().collect(),
         services,
+        disabled_services: left_out.iter().map(|name| scope.scoped(name)).collect(),
         selector_services,
         network_policies,
         builds,

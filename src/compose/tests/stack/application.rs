@@ -1,8 +1,11 @@
 //! The defaults of `swarmr deploy`: local mounts and environments.
 
+use std::collections::BTreeMap;
+
 use swarmr_compose::application::{Application, Environment, LocalFile, LocalPath, outline};
 use swarmr_compose::{Content, Request, Stack, convert};
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::container::Healthcheck;
 use swarmr_spec::file::target_in;
 
 use super::{render_findings, request, run_with_files};
@@ -68,6 +71,7 @@ fn load(
 fn mounting(mounts: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
     let application = Application {
         inspect,
+        image_checks: BTreeMap::new(),
         deployed,
         environment: None,
     };
@@ -172,6 +176,7 @@ fn the_volume_of_a_local_directory_is_not_left_by_accident() {
     let deployed = mounting("./rows:/data", Vec::new()).unwrap().0.services;
     let application = Application {
         inspect,
+        image_checks: BTreeMap::new(),
         deployed,
         environment: None,
     };
@@ -200,6 +205,7 @@ fn variables_of_a_missing_optional_env_file_are_missed() {
     for (env_file, expected) in [("/app/web.env", vec!["SMTP"]), ("/app/unused", Vec::new())] {
         let mut application = Application {
             inspect,
+            image_checks: BTreeMap::new(),
             deployed: Vec::new(),
             environment: None,
         };
@@ -233,6 +239,7 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
     for (local, expected) in [("KEY=real", vec!["KEY"]), ("", Vec::new())] {
         let mut application = Application {
             inspect,
+            image_checks: BTreeMap::new(),
             deployed: Vec::new(),
             environment: None,
         };
@@ -263,6 +270,7 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
 fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
     let application = Application {
         inspect,
+        image_checks: BTreeMap::new(),
         deployed,
         environment: None,
     };
@@ -319,6 +327,27 @@ fn workers_without_a_check_are_monitored_for_longer() {
     assert_eq!(monitor(waits, "s_migrate"), 5);
 }
 
+#[test]
+fn a_backend_is_monitored_until_the_check_of_its_servers_image_would_fail() {
+    let check = Healthcheck {
+        retries: 2,
+        ..Healthcheck::default()
+    };
+    let application = Application {
+        inspect,
+        image_checks: [("s_web".to_owned(), check)].into(),
+        deployed: Vec::new(),
+        environment: None,
+    };
+    for (keys, seconds) in [("", 75), (", healthcheck: {disable: true}", 20)] {
+        let web = format!("image: a, ports: ['80:80'], depends_on: [app]{keys}");
+        let file = format!("services: {{app: {{build: .}}, web: {{{web}}}}}");
+        let (stack, _) = load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)]).unwrap();
+        let app = stack.services.iter().find(|it| it.name == "s_app").unwrap();
+        assert_eq!(app.update_policy().monitor.to_std().as_secs(), seconds);
+    }
+}
+
 fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, String), String> {
     let mut production = request(&["c.yml"], &[]);
     production.env_files = vec!["/app/.env".to_owned()];
@@ -333,6 +362,7 @@ fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, S
     };
     let application = Application {
         inspect,
+        image_checks: BTreeMap::new(),
         deployed: Vec::new(),
         environment: Some(environment),
     };

@@ -1,6 +1,6 @@
 //! Decodes a `ReleaseRequest`. Each object in it is decoded by itself, within the limits of a request of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -32,6 +32,7 @@ pub(super) struct RawStack {
     pub(super) secrets: Vec<Value>,
     pub(super) configs: Vec<Value>,
     pub(super) services: Vec<Value>,
+    pub(super) disabled_services: BTreeSet<String>,
     pub(super) selector_services: Vec<Value>,
     pub(super) network_policies: Vec<Value>,
     pub(super) registry_auth: BTreeMap<String, String>,

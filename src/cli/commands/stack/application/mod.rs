@@ -60,9 +60,11 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
                 .extend(specs(context, stack).await?);
         }
     }
+    let deployed = specs(context, &name).await?;
     let application = Application {
         inspect: local_paths::inspect,
-        deployed: specs(context, &name).await?,
+        image_checks: report::image_checks(context, &name, &deployed).await,
+        deployed,
         environment,
     };
     let (mut stack, kept) = source.load_with(context, |request, files| {
@@ -88,8 +90,7 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         ));
     }
     for old in &application.deployed {
-        let is_listed = stack.services.iter().any(|spec| spec.name == old.name);
-        if !is_listed && !flags.prune {
+        if !stack.defines(&old.name) && !flags.prune {
             context.say(&format!(
                 "warning: service {} is not in the Compose files; --prune removes it",
                 old.name

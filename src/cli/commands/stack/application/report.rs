@@ -64,7 +64,7 @@ impl<'a> Risks<'a> {
     /// Warns once about each volume that is deleted with its task.
     pub(super) async fn warn(&mut self) {
         self.checked.clear();
-        let configs = self.inspect().await;
+        let configs = inspect(self.context, self.stack, self.services).await;
         for (spec, config) in self.services.iter().zip(configs) {
             let config = config.unwrap_or_default();
             if config.healthcheck.as_ref().is_some_and(is_enabled) {
@@ -110,36 +110,61 @@ impl<'a> Risks<'a> {
             }
         }
     }
+}
 
-    /// Inspects one running container of each service.
-    async fn inspect(&self) -> Vec<Option<ContainerConfig>> {
-        let context = self.context;
-        let deployed = stack_services(&context.client, self.stack)
-            .await
-            .unwrap_or_default();
-        let request = api::tasks::list().filters(&[label_of(self.stack)]);
-        let tasks = context.call(request).await.unwrap_or_default();
-        let client = context.client.with_deadline(INSPECT_DEADLINE);
-        let inspect = async |spec: &ServiceSpec| {
-            let service = deployed
-                .iter()
-                .find(|service| service.spec.name == spec.name)?;
-            let task = tasks.iter().find(|task| {
-                task.service_id == service.id && word(&task.status.state) == "running"
-            })?;
-            let id = &task.status.container_status.as_ref()?.container_id;
-            let container: Container = client
-                .call(api::containers::inspect(id).decode_as())
-                .await
-                .ok()?;
-            Some(container.config)
-        };
-        let mut requests = Vec::new();
-        for spec in self.services {
-            requests.push(inspect(spec));
-        }
-        join_all(requests).await
+/// Returns the health checks that the running servers have from their images.
+pub(super) async fn image_checks(
+    context: &Context,
+    stack: &str,
+    deployed: &[ServiceSpec],
+) -> BTreeMap<String, Healthcheck> {
+    let mut servers = deployed.to_vec();
+    servers.retain(|spec| {
+        (spec.has_routes() || !spec.ports().is_empty())
+            && spec.task_template.container_spec.healthcheck.is_none()
+            && spec.swarmr.iter().any(|it| !it.depends_on.is_empty())
+    });
+    if servers.is_empty() {
+        return BTreeMap::new();
     }
+    let configs = inspect(context, stack, &servers).await;
+    let checks = servers.into_iter().zip(configs);
+    checks
+        .filter_map(|(spec, config)| Some((spec.name, config?.healthcheck.filter(is_enabled)?)))
+        .collect()
+}
+
+/// Inspects one running container of each service.
+async fn inspect(
+    context: &Context,
+    stack: &str,
+    services: &[ServiceSpec],
+) -> Vec<Option<ContainerConfig>> {
+    let deployed = stack_services(&context.client, stack)
+        .await
+        .unwrap_or_default();
+    let request = api::tasks::list().filters(&[label_of(stack)]);
+    let tasks = context.call(request).await.unwrap_or_default();
+    let client = context.client.with_deadline(INSPECT_DEADLINE);
+    let inspect = async |spec: &ServiceSpec| {
+        let service = deployed
+            .iter()
+            .find(|service| service.spec.name == spec.name)?;
+        let task = tasks
+            .iter()
+            .find(|task| task.service_id == service.id && word(&task.status.state) == "running")?;
+        let id = &task.status.container_status.as_ref()?.container_id;
+        let container: Container = client
+            .call(api::containers::inspect(id).decode_as())
+            .await
+            .ok()?;
+        Some(container.config)
+    };
+    let mut requests = Vec::new();
+    for spec in services {
+        requests.push(inspect(spec));
+    }
+    join_all(requests).await
 }
 
 fn is_enabled(check: &Healthcheck) -> bool {

@@ -51,6 +51,8 @@ pub(super) struct Planner<'a> {
     /// Whether services whose specs stay are tried again if they have failed.
     retries: bool,
     skips_migrations: bool,
+    /// The services of inactive profiles, which stay as they are.
+    disabled: BTreeSet<String>,
     preview: ReleasePlan,
     effects: Vec<Op>,
     removals: Vec<StackObject>,
@@ -81,6 +83,7 @@ impl<'a> Planner<'a> {
             new_networks: BTreeMap::new(),
             retries: true,
             skips_migrations: false,
+            disabled: BTreeSet::new(),
             preview: ReleasePlan::default(),
             effects: Vec::new(),
             removals: Vec::new(),
@@ -96,9 +99,8 @@ impl<'a> Planner<'a> {
             network_policies: decode_all(&desired.network_policies)?,
         };
         self.check_names(&specs)?;
-        if !self.options.prune {
-            self.check_renames(&specs.services)?;
-        }
+        self.disabled.clone_from(&desired.disabled_services);
+        self.check_renames(&specs.services)?;
         for network in decode_all(&desired.networks)? {
             self.plan_network(network)?;
         }

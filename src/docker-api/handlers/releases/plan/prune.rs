@@ -39,6 +39,7 @@ impl Planner<'_> {
         let keeps_running = |spec: &ServiceSpec| !spec.mode.is_job() && spec.replicas() != Some(0);
         let left_out = state.stack_services(self.stack).filter(|old| {
             specs.iter().all(|spec| spec.name != old.name())
+                && (!self.options.prune || self.disabled.contains(old.name()))
                 && keeps_running(&old.spec)
                 && !old.stopped
                 && !state.runs_once(old)
@@ -49,9 +50,13 @@ impl Planner<'_> {
                     && state.service_named(&new.name).is_none()
                     && let Some(data) = common_data(&old.spec, new)
                 {
+                    let remedy = if self.disabled.contains(old.name()) {
+                        "whose profile is not enabled: remove that service, or enable its profile"
+                    } else {
+                        "which is no longer in the files: deploy with --prune to replace it, or list both services"
+                    };
                     return Err(ApiError::bad_request(format!(
-                        "the new service {} would write to {data} beside {}, which is no longer \
-                         in the files: deploy with --prune to replace it, or list both services",
+                        "the new service {} would write to {data} beside {}, {remedy}",
                         new.name,
                         old.name()
                     )));
@@ -70,11 +75,9 @@ impl Planner<'_> {
                 .iter()
                 .any(|it| it.name.eq_ignore_ascii_case(name))
         };
-        let obsolete = state.services().filter(|it| {
-            self.has_label(&it.spec.labels)
-                && it.name().starts_with(prefix)
-                && specs.services.iter().all(|spec| spec.name != it.name())
-        });
+        let obsolete = state
+            .services()
+            .filter(|it| self.is_obsolete(it, specs) && it.name().starts_with(prefix));
         let obsolete: BTreeMap<&str, &Service> = obsolete.map(|it| (it.name(), &**it)).collect();
         for (name, service) in obsolete {
             let is_urgent = is_service(name)
@@ -121,6 +124,12 @@ impl Planner<'_> {
         }
     }
 
+    fn is_obsolete(&self, service: &Service, specs: &ReleaseSpecs) -> bool {
+        self.has_label(&service.spec.labels)
+            && !self.disabled.contains(service.name())
+            && specs.services.iter().all(|it| it.name != service.name())
+    }
+
     /// Returns whether an obsolete service holds something that the release's other objects may need.
     fn is_in_the_way(&self, old: &ServiceSpec) -> bool {
         let namespace = self.state.namespace(self.state.namespace_of(&old.name));
@@ -164,9 +173,7 @@ impl Planner<'_> {
             .filter_map(|it| Some(it.written_service()?.0))
             .collect();
         for service in state.services() {
-            if self.has_label(&service.spec.labels)
-                && specs.services.iter().all(|it| it.name != service.name())
-            {
+            if self.is_obsolete(service, specs) {
                 continue;
             }
             used.extend(files_of(&service.spec));
