@@ -314,3 +314,79 @@ fn a_worker_that_is_meant_to_exit_can_be_updated() -> Result<()> {
     deploy(node, &json!({"worker": worker}))?.ok()?;
     Ok(())
 }
+
+#[test]
+fn extended_a_worker_that_exits_after_some_work_needs_no_delay() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut services = json!({"worker": {"image": "web:1", "deploy": {
+        "update_config": {"monitor": "10s", "failure_action": "rollback"},
+        "rollback_config": {"monitor": "100ms"},
+    }}});
+    deploy(node, &services)?.ok()?;
+    services["worker"]["image"] = json!("completes-after-8:2");
+    deploy(node, &services)?.ok()?;
+    // A backend must keep running.
+    services["worker"]["image"] = json!("completes-after-8:3");
+    services["front"] = json!({"image": "web:1", "depends_on": ["worker"]});
+    let failed = deploy(node, &services)?;
+    assert_eq!(failed.code, Some(8), "{failed}");
+    Ok(())
+}
+
+#[test]
+fn the_docker_cli_fails_if_its_update_is_rolled_back() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut web = quick("web:1");
+    web["deploy"]["labels"] = json!({"swarmr.route": "shop.test=80"});
+    web["deploy"]["rollback_config"] = json!({"monitor": "100ms"});
+    deploy(node, &json!({"web": web}))?.ok()?;
+    let flags = "--update-progress-deadline 2s --image web:2";
+    run(node, &format!("service update {flags} shop_web"));
+    let docker = |line: &str| {
+        let mut docker = Command::new(&docker_clients()[0]);
+        docker.env("DOCKER_HOST", format!("unix://{}", node.socket().display()));
+        Output::of(docker.args(line.split(' ')))
+    };
+    let file = write(node, &json!({"web": web}))?;
+    for next in [
+        "service update -q shop_web",
+        "service scale shop_web=2",
+        "service rollback -q shop_web",
+        &format!("stack deploy --detach=false --resolve-image never -c {file} shop"),
+    ] {
+        let failed = docker("service update -q --no-resolve-image --image closed:2 shop_web")?;
+        assert_eq!(failed.code, Some(1), "{failed}");
+        assert!(failed.stderr.contains("port 80"), "{failed}");
+        let web = node.api().get("/services/shop_web")?;
+        assert_eq!(text(&web, "/UpdateStatus/State"), "rollback_completed");
+        docker(next)?.ok()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn pruning_keeps_the_services_of_inactive_profiles() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut services = json!({"web": quick("web:1"), "db": quick("db:1"), "old": quick("old:1")});
+    let mounts = json!([{"type": "bind", "source": "/tmp", "target": "/data"}]);
+    services["db"]["volumes"] = mounts.clone();
+    deploy(node, &services)?.ok()?;
+    services["db"]["profiles"] = json!(["local"]);
+    services.as_object_mut().unwrap().remove("old");
+    deploy(node, &services)?.ok()?;
+    let names = run(node, "service ls --format {{.Name}}");
+    assert_eq!(names, "shop_db\nshop_web");
+    services["web"]["image"] = json!("web:2");
+    deploy(node, &services)?.ok()?;
+    run(node, "stack rollback shop");
+    assert_eq!(run(node, "service ls --format {{.Name}}"), names);
+
+    services["newer"] = json!({"image": "db:2", "volumes": mounts});
+    let refused = deploy(node, &services)?;
+    assert!(refused.stderr.contains("profile"), "{refused}");
+    assert!(!refused.succeeded(), "{refused}");
+    Ok(())
+}

@@ -17,6 +17,8 @@ use crate::State;
 const CRASH_LOOP_EXITS: u64 = 3;
 /// The longest run that counts as a crash during startup.
 const LONGEST_STARTUP: Nanos = Nanos::from_secs(60);
+/// The longest run after which an exit with 0 means that the program has put itself into the background.
+const LONGEST_DETACH: Nanos = Nanos::from_secs(5);
 /// How much longer than its predecessor a task may take to start on top of an updated dependency.
 const RECOVERY_GRACE: Nanos = Nanos::from_secs(45);
 /// How long the report of a task's exit may take to arrive.
@@ -132,6 +134,24 @@ impl State {
         }
         .assess()
     }
+
+    /// Returns whether a service is meant to exit with 0 and run again, as a queue worker does after a number
+    /// of jobs. A restart delay declares that. Without one, `exited` must have run for a while, and no other
+    /// service may depend on this one.
+    pub fn repeats(&self, service: &Service, exited: Option<&Task>) -> bool {
+        let spec = &service.spec;
+        let policy = spec.task_template.restart_policy.as_ref();
+        let has_worked = |task: &Task| {
+            task.status.state == TaskState::Complete
+                && task
+                    .running_since
+                    .is_some_and(|since| task.status.applied_at - since > LONGEST_DETACH)
+                && self.dependents_of(service.name()).next().is_none()
+        };
+        !can_complete(spec)
+            && !is_server(spec)
+            && (policy.is_some_and(|it| it.delay.is_some()) || exited.is_some_and(has_worked))
+    }
 }
 
 /// Returns since when the services run that the release has updated, and that are to be rolled back if
@@ -150,12 +170,6 @@ fn updated_dependencies<'a>(
             _ => None,
         })
         .collect()
-}
-
-/// Returns whether a service is meant to exit with 0 and run again, as periodic work is done on Docker Swarm.
-pub fn repeats(spec: &ServiceSpec) -> bool {
-    let policy = spec.task_template.restart_policy.as_ref();
-    policy.is_some_and(|it| it.delay.is_some()) && !can_complete(spec) && !is_server(spec)
 }
 
 fn is_server(spec: &ServiceSpec) -> bool {
@@ -320,20 +334,20 @@ impl<'a> Assessor<'a> {
         if task.status.state == TaskState::Complete && self.may_finish() {
             return self.converged(task.status.applied_at);
         }
-        let crashed_after = self.longest_failed_run(task);
-        if repeats(&service.spec)
-            && task.restarts.count > 0
-            && crashed_after.is_none()
-            && task.restarts.streak == 0
-        {
-            return self.converged(service.meta.created_at);
-        }
         if !task.is_wanted() {
             let detail = format!(
                 "a task has ended, and its restart policy allows no further attempt: {}",
                 exit_reason(task)
             );
             return self.result(Phase::Failed(ReleaseFailureKind::Task), &detail, Some(task));
+        }
+        let crashed_after = self.longest_failed_run(task);
+        if task.restarts.count > 0
+            && task.restarts.streak == 0
+            && crashed_after.is_none()
+            && self.state.repeats(service, self.recent_exit(task))
+        {
+            return self.converged(service.meta.created_at);
         }
         let is_serving = task.is_serving() && self.state.is_on_live_node(task);
         let Some(since) = task.running_since.filter(|_| is_serving) else {
@@ -365,6 +379,14 @@ impl<'a> Assessor<'a> {
     fn may_finish(&self) -> bool {
         let spec = &self.service.spec;
         can_complete(spec) && (!is_server(spec) || self.state.runs_once(self.service))
+    }
+
+    /// Returns the last attempt in the task's slot that has ended, unless its successor should run by now.
+    fn recent_exit(&self, task: &Task) -> Option<&'a Task> {
+        self.tasks()
+            .filter(|it| it.slot == task.slot && it.spec_version == task.spec_version)
+            .filter(|it| it.has_ended() && self.now < it.status.applied_at + LONGEST_STARTUP)
+            .max_by_key(|it| it.meta.created_at)
     }
 
     /// Returns the longest run among the task's predecessors that have failed during the release.

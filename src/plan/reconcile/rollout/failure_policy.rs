@@ -4,7 +4,6 @@
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{FailureAction, TaskId, UpdatePolicy};
 use swarmr_state::Task;
-use swarmr_state::objects::convergence::repeats;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{Slot, TaskState};
 
@@ -187,7 +186,7 @@ fn ended_unexpectedly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
         TaskState::Failed | TaskState::Rejected => true,
         // A release accepts from an update what it accepts from a new service.
         TaskState::Complete
-            if repeats(&reconciler.service.spec)
+            if reconciler.state.repeats(reconciler.service, Some(task))
                 && depends::changing_release(reconciler).is_some() =>
         {
             false
