@@ -238,7 +238,9 @@ fn is_credential(name: &str, value: &str) -> bool {
     let user = value
         .split_once("://")
         .and_then(|(_, rest)| rest.split_once('@'));
-    (is_credential_name(name) && !value.is_empty() && boolean(value).is_none())
+    // Laravel's stock `.env` writes an unset password as `null`.
+    let is_set = !value.is_empty() && !value.eq_ignore_ascii_case("null");
+    (is_credential_name(name) && is_set && boolean(value).is_none())
         || user.is_some_and(|(user, _)| user.contains(':'))
 }
 
@@ -247,7 +249,8 @@ mod tests {
     use super::is_credential;
 
     #[test]
-    fn boolean_is_no_credential() {
+    fn booleans_and_null_are_no_credentials() {
+        assert!(!is_credential("MAIL_PASSWORD", "null"));
         assert!(!is_credential("AUTH_ENABLED", "true"));
         assert!(!is_credential("AUTH_ENABLED", "False"));
         assert!(is_credential("AUTH", "true-story"));
