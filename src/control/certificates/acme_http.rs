@@ -17,6 +17,8 @@ use swarmr_spec::routing::Routing;
 use tokio::sync::watch;
 
 const DEADLINE: Duration = Duration::from_secs(30);
+/// The start of an error, by which `status` chooses its advice.
+pub(crate) const SERVER_UNREACHABLE: &str = "cannot reach the ACME server";
 
 #[derive(Clone)]
 pub(super) struct AcmeHttp {
@@ -55,7 +57,7 @@ impl AcmeHttp {
         let request = Request::from_parts(head, body.to_bytes());
         let response = exchange(request, self.roots.as_ref(), DEADLINE).await;
         let response =
-            response.map_err(|error| anyhow!("cannot reach the ACME server {server}: {error}"))?;
+            response.map_err(|error| anyhow!("{SERVER_UNREACHABLE} {server}: {error}"))?;
         let (mut parts, body) = response.into_parts();
         let delay = retry_after::delay(&parts.headers);
         if delay.is_none() {

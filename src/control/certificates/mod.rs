@@ -19,6 +19,7 @@ mod schedule;
 pub(crate) mod testing;
 mod validity;
 
+pub(crate) use self::acme_http::SERVER_UNREACHABLE;
 pub use self::info::describe;
 pub(crate) use self::info::served_validity;
 pub(crate) use self::issuer::follow;

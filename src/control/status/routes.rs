@@ -15,7 +15,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let mut expired = Vec::new();
     for (host, source) in state.certificate_hosts() {
         let info = certificates::describe(state, &host, &source, now);
-        let next = suggested_fix(state, &host, &source);
+        let next = suggested_fix(state, &host, &source, info.error.as_deref());
         if let Some(error) = &info.error {
             let verb = if info.not_after.is_some() {
                 "renew"
@@ -62,8 +62,18 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     }
 }
 
-fn suggested_fix(state: &State, host: &str, source: &CertificateSource) -> String {
+fn suggested_fix(
+    state: &State,
+    host: &str,
+    source: &CertificateSource,
+    error: Option<&str>,
+) -> String {
     match source {
+        CertificateSource::Acme
+            if error.is_some_and(|it| it.contains(certificates::SERVER_UNREACHABLE)) =>
+        {
+            "check that the managers can connect to the cluster's --acme-directory".to_owned()
+        }
         CertificateSource::Acme if state.uses_dns_challenge(host) => format!(
             "check that every manager has lego, and that the cluster's --acme-dns and --acme-dns-secret may \
              change the DNS records of {host}"
@@ -111,6 +121,20 @@ mod tests {
     fn alerts(state: &State, seconds: i64) -> Vec<String> {
         let alerts = report(state, seconds).alerts.into_iter();
         alerts.map(|it| format!("{} {}", it.id, it.about)).collect()
+    }
+
+    #[test]
+    fn an_unreachable_server_is_not_blamed_on_the_host() {
+        let mut state = cluster();
+        set_routes(&mut state, &["a.test=80,tls=acme"]);
+        fail(
+            &mut state,
+            "a.test",
+            "cannot reach the ACME server ca.test",
+            0,
+        );
+        let next = &report(&state, 1).problems[0].next;
+        assert!(next.contains("--acme-directory"), "{next}");
     }
 
     #[test]

@@ -151,7 +151,7 @@ pub(super) async fn release(
         route::wait_for_certificates(context, &routed, deadline, args.quiet)
             .await
             .map_err(|failure| {
-                failure.next("The stack is deployed, and its tasks run. See \"swarmr route ls\".")
+                failure.next("The stack is deployed, and its tasks run. See \"swarmr route ls\". Once the cause is fixed, \"swarmr route renew HOST\" tries again at once.")
             })?;
     }
     if !args.quiet && !args.dry_run {

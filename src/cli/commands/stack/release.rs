@@ -351,8 +351,10 @@ impl ReleaseCommand<'_> {
         failure.next(match release.rollback {
             Some(RollbackStatus::Completed) => format!("The stack was rolled back.{diagnosis} Fix the cause, and deploy again."),
             Some(RollbackStatus::InProgress) => format!("The stack is being rolled back.{diagnosis} {}", self.history_hint()),
+            // A rollback without --to would return to the same release.
+            None if release.rollback_to.is_some() => format!("The stack could not return to an earlier release.{diagnosis} Deploy a fix, or choose another from \"swarmr stack history {stack}\" for \"swarmr stack rollback --to RELEASE {stack}\"."),
             None if release.release == 1 => format!("The stack's services remain.{diagnosis} Fix the cause and deploy again, or run \"swarmr stack rm {stack}\"."),
-            None => format!("The stack was not rolled back.{diagnosis} Deploy a fix, or return to a release that succeeded with \"swarmr stack rollback {stack}\"."),
+            None => format!("The stack was not rolled back.{diagnosis} Deploy a fix, or return to a release that succeeded with \"swarmr stack rollback {stack}\". If the last one no longer works, choose another with --to."),
         })
     }
 
