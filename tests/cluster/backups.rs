@@ -542,7 +542,7 @@ fn extended_the_lost_volumes_of_a_task_are_restored_to_one_node_and_one_time() {
 }
 
 #[test]
-fn extended_a_task_starts_on_volumes_of_different_times_only_on_request() {
+fn extended_a_restore_of_one_volume_explains_how_to_restore_its_siblings_too() {
     let local = cluster(1, 1).unwrap();
     let manager = &local[0];
     let volumes = ["rows", "wal"];
@@ -562,26 +562,18 @@ fn extended_a_task_starts_on_volumes_of_different_times_only_on_request() {
     wait_for_first_backup(&local, "wal");
     write("mistake");
 
-    let refusal = swarmr(manager, &restore("rows"));
-    assert!(
-        !refusal.succeeded() && refusal.stderr.contains("db also mounts wal"),
-        "{refusal}"
-    );
-    assert_eq!(read(), ["mistake", "mistake"]);
-    let hint = |start: &str| {
-        let mut quoted = refusal.stderr.split('`');
-        quoted.find(|it| it.starts_with(start)).unwrap()
-    };
-    let alone = swarmr(manager, &restore(&format!("rows {}", hint("--id"))));
+    let alone = swarmr(manager, &restore("rows"));
     assert!(
         alone.succeeded() && alone.stderr.contains("warning: db also mounts wal"),
         "{alone}"
     );
     assert_eq!(read(), ["first", "mistake"]);
 
+    let mut quoted = alone.stderr.split('`');
+    let time = quoted.find(|it| it.starts_with("--time")).unwrap();
     run(manager, "service stop db");
     for volume in volumes {
-        run(manager, &restore(&format!("{volume} {}", hint("--time"))));
+        run(manager, &restore(&format!("{volume} {time}")));
     }
     run(manager, "service start db");
     assert_eq!(read(), ["first", "first"]);
@@ -761,7 +753,6 @@ fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_aft
     fs::write(row(new, "db"), "later").unwrap();
     run(new, "backup run");
     assert_eq!(lineages(), 2);
-    run(new, "service stop app");
     run(new, "volume restore db --from offsite --stop --force");
     assert_eq!(read_row(new, "db"), "later");
 }

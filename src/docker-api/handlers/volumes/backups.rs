@@ -156,15 +156,8 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
         check_no_newer_replica(&state, name, backup.time)?;
     }
     let node = choose_node(api, &state, name, non_empty(&request.node))?;
-    if source == name
-        && let Some(risk) = mismatch_risk(&state, name, node, backup.time)
-    {
-        if request.id.is_empty() {
-            let id = &backup.id;
-            let problem = format!("{risk}. To restore only this volume, use `--id {id:.8}`");
-            return Err(refused(name, problem).into());
-        }
-        warnings.push(risk);
+    if source == name {
+        warnings.extend(mismatch_risk(&state, name, node, backup.time));
     }
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     if state.is_volume_lost(name) {
@@ -251,7 +244,7 @@ fn check_no_newer_replica(state: &State, name: &str, backup_at: Timestamp) -> Re
 }
 
 /// Explains the risk if a service would start on the restored volume and on the present data of others in
-/// its snapshot. A database would replay its later log, and so also spoil the restore of that log's volume.
+/// its snapshot. A database would replay its later log. Most such volumes are independent, so it is no error.
 fn mismatch_risk(state: &State, name: &str, node: NodeId, backup_at: Timestamp) -> Option<String> {
     // Lost volumes are restored one after the other, and their tasks wait for the last.
     if state.volume_node(name) != Some(node) || state.is_volume_lost(name) {
