@@ -136,7 +136,7 @@ impl Application {
         }
     }
 
-    /// Reports mounts that would leave their deployed volume, and so its data, for another.
+    /// Refuses mounts that would leave their deployed volume, and so its data, for another.
     pub(super) fn check_replaced_volumes(
         &self,
         tree: &Node,
@@ -155,12 +155,7 @@ impl Application {
                      top-level \"volumes\" to confirm that, and also mount {old}:{target} to keep the data",
                     request.name
                 );
-                // The files never named a generated volume, so their author cannot see that it changes.
-                if is_generated(old) {
-                    findings.error(&mount.place, &at, message);
-                } else {
-                    findings.warn(&mount.place, &at, message);
-                }
+                findings.error(&mount.place, &at, message);
             }
         }
     }
@@ -488,13 +483,6 @@ fn key(path: &str, request: &Request) -> String {
         .take(AVAILABLE.saturating_sub(request.name.len()))
         .collect();
     format!("{name}-{fnv1a:08x}")
-}
-
-/// Returns whether a name ends in a hash, as those from `key` do.
-fn is_generated(name: &str) -> bool {
-    name.rsplit_once('-').is_some_and(|(_, hash)| {
-        hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
-    })
 }
 
 /// Returns `path` as it is written in a file in `directory`.

@@ -80,6 +80,7 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
             application.lost_env_files(request, files, &stack, &previous)
         })?;
         guards::check_env_files(lost)?;
+        guards::check_data(context, &name, &application.deployed, &stack.services).await?;
     } else if application.environment.is_none() {
         guards::check_production(context, &outline.name, &name).await?;
     }

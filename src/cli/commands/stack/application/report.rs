@@ -134,6 +134,17 @@ pub(super) async fn image_checks(
         .collect()
 }
 
+/// Returns the paths that the image of a running service declares with `VOLUME`.
+pub(super) async fn image_volumes(
+    context: &Context,
+    stack: &str,
+    spec: &ServiceSpec,
+) -> Vec<String> {
+    let configs = inspect(context, stack, std::slice::from_ref(spec)).await;
+    let volumes = configs.into_iter().filter_map(|config| config?.volumes);
+    volumes.flat_map(BTreeMap::into_keys).collect()
+}
+
 /// Inspects one running container of each service.
 async fn inspect(
     context: &Context,
@@ -172,7 +183,7 @@ fn is_enabled(check: &Healthcheck) -> bool {
 }
 
 /// Returns whether the spec keeps the data of an image's `VOLUME`, or declares it disposable.
-fn is_provided_for(spec: &ServiceSpec, path: &str) -> bool {
+pub(super) fn is_provided_for(spec: &ServiceSpec, path: &str) -> bool {
     let container = spec.main_container();
     let mounts = container.spec.mounts.iter();
     let mounts =
