@@ -120,6 +120,50 @@ fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
 }
 
 #[test]
+fn a_volume_or_a_password_is_not_left_by_accident() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
+        command
+            .current_dir(folder.path())
+            .arg("--socket")
+            .arg(local[0].socket());
+        Output::of(command.args(line.split(' ')))
+    };
+    let deploy = |volume: &str, variables: &str| {
+        let web = json!({
+            "image": "web:1", "volumes": [format!("{volume}:/data")],
+            "environment": Vec::from_iter(variables.split(' ')),
+            "deploy": {"update_config": {"monitor": "100ms"}},
+        });
+        let file = json!({"name": "shop", "services": {"web": web}, "volumes": {volume: {}}});
+        fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+        swarmr("deploy --resolve-image never")
+    };
+    let first = "DB_URL=db://shop:first@db API_KEY=first TOKEN_LIFETIME=60 AUTH_ENABLED=True";
+    deploy("data", first)?.ok()?;
+    let refused = deploy("rows", first)?;
+    assert!(
+        refused.code == Some(2) && refused.stderr.contains("mount data:/data"),
+        "{refused}"
+    );
+
+    let settings = "DB_URL=db://shop:first@main API_KEY=first TOKEN_LIFETIME=90 AUTH_ENABLED=False";
+    deploy("data", settings)?.ok()?;
+    swarmr("rollback")?.ok()?;
+
+    deploy("data", &first.replace("first", "second"))?.ok()?;
+    let refused = swarmr("rollback")?;
+    assert!(
+        refused.code == Some(5) && refused.stderr.contains("secrets: API_KEY, DB_URL\n"),
+        "{refused}"
+    );
+    swarmr("rollback --to 3")?.ok()?;
+    Ok(())
+}
+
+#[test]
 fn rotation_runs_a_skipped_migration_and_is_undone_if_that_fails() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;

@@ -1,10 +1,11 @@
 //! `swarmr stack rollback` and `swarmr rollback`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_client::deploy::{DeployError, DeployMode, Plan, RollbackError, stack_services};
+use swarmr_compose::application::is_credential_name;
 use swarmr_compose::{StackFile, stack_name};
 use swarmr_spec::file::FileKind;
 use swarmr_spec::{Nanos, ServiceSpec, parse};
@@ -96,7 +97,7 @@ enum OlderSecrets {
     Refuse,
 }
 
-/// Returns the secrets of a release that the stack has since replaced.
+/// Returns the secrets of a release, and its variables with credentials, that the stack has since replaced.
 async fn older_secrets(
     context: &Context,
     stack: &str,
@@ -126,7 +127,44 @@ async fn older_secrets(
     older.retain(|name| {
         !current.contains(name) && current.iter().any(|other| base(other) == base(name))
     });
+    for spec in target.specs.iter().flat_map(|specs| &specs.services) {
+        if let Some(service) = services.iter().find(|it| it.spec.name == spec.name) {
+            let current = credentials(&service.spec);
+            for (key @ (_, variable), value) in credentials(spec) {
+                if current.get(&key).is_some_and(|other| *other != value) {
+                    older.insert(variable.to_owned());
+                }
+            }
+        }
+    }
     Ok(Vec::from_iter(older))
+}
+
+/// Returns the credentials in a service's variables, by the names of the container and the variable.
+fn credentials(spec: &ServiceSpec) -> BTreeMap<(&str, &str), &str> {
+    let mut found = BTreeMap::new();
+    for container in spec.containers() {
+        let variables = container.spec.env.iter();
+        for (name, value) in variables.filter_map(|it| it.split_once('=')) {
+            if let Some(credential) = credential(name, value) {
+                found.insert((container.name, name), credential);
+            }
+        }
+    }
+    found
+}
+
+/// Returns the password of a URL, or a value whose name suggests a credential.
+fn credential<'a>(name: &str, value: &'a str) -> Option<&'a str> {
+    if let Some((_, rest)) = value.split_once("://") {
+        let (user, _) = rest.split_once('@')?;
+        return user.split_once(':').map(|(_, password)| password);
+    }
+    // Settings such as `TOKEN_LIFETIME` and `AUTH_ENABLED` have such names too.
+    let is_setting = value.is_empty()
+        || value.parse::<u32>().is_ok()
+        || value.to_ascii_lowercase().parse::<bool>().is_ok();
+    (is_credential_name(name) && !is_setting).then_some(value)
 }
 
 async fn roll_back(
