@@ -56,6 +56,19 @@ impl Network {
         if self.former_gateways.contains_key(&offset) {
             self.former_gateways.remove(&offset);
         }
+        if self.former_services.contains_key(&offset) {
+            self.former_services.remove(&offset);
+        }
+    }
+
+    /// Allocates a virtual IP, which is the previous one of that name if it is still free.
+    fn hold_for_service(&mut self, service: ServiceId, name: &str) -> Option<Ipv4Addr> {
+        let previous = self.former_services.iter().find(|it| it.1 == name);
+        let Some(offset) = previous.map(|it| *it.0) else {
+            return self.hold(Holder::Service(service));
+        };
+        self.allocate_at(offset, Holder::Service(service));
+        self.subnet.host(offset)
     }
 
     fn previous_gateway(&self, node: NodeId) -> Option<u32> {
@@ -152,7 +165,7 @@ impl State {
         for (id, address) in &previous.virtual_addresses {
             if !desired.contains(id) && !outgoing_networks.contains(id) {
                 virtual_addresses.remove(id);
-                self.change_network(*id, |network| network.release(*address));
+                self.release_virtual_address(*id, *address, spec);
             }
         }
         for id in desired {
@@ -160,7 +173,7 @@ impl State {
                 continue;
             }
             let allocated =
-                self.change_network(id, |network| network.hold(Holder::Service(service)));
+                self.change_network(id, |network| network.hold_for_service(service, &spec.name));
             if let Some(address) = allocated.flatten() {
                 virtual_addresses.insert(id, address);
             }
@@ -170,6 +183,23 @@ impl State {
             virtual_addresses,
             outgoing_networks,
         })
+    }
+
+    /// Returns a service's virtual IP to the pool.
+    pub(crate) fn release_virtual_address(
+        &mut self,
+        id: NetworkId,
+        address: Ipv4Addr,
+        spec: &ServiceSpec,
+    ) {
+        // Every one-off command is a job with a name that never returns.
+        let may_return = self.supports(Feature::VirtualAddressReuse) && !spec.mode.is_job();
+        self.change_network(id, |network| {
+            network.release(address);
+            if let Some(offset) = network.subnet.offset(address).filter(|_| may_return) {
+                network.former_services.insert(offset, spec.name.clone());
+            }
+        });
     }
 
     /// Allocates an address for a task on each of `networks`, and a gateway address for its node on
@@ -340,6 +370,7 @@ impl State {
             next_offset: Layout::GATEWAY + 1,
             layout,
             former_gateways: imbl::OrdMap::new(),
+            former_services: imbl::OrdMap::new(),
         })
     }
 }

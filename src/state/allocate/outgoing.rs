@@ -79,7 +79,7 @@ impl State {
         kept.retain(|_| service.spec.wants_vip());
         let addresses = &mut service.endpoint.virtual_addresses;
         for (network, address) in addresses.extract_if(.., |network, _| !kept.contains(network)) {
-            self.change_network(network, |network| network.release(address));
+            self.release_virtual_address(network, address, &service.spec);
         }
         self.put_service(index, service);
     }

@@ -209,7 +209,7 @@ impl State {
         }
         self.affinity_services.remove(&id);
         for (network, address) in &service.endpoint.virtual_addresses {
-            self.change_network(*network, |network| network.release(*address));
+            self.release_virtual_address(*network, *address, &service.spec);
         }
         let tasks: Vec<_> = self.tasks_of(id).map(|task| task.id).collect();
         for task in tasks {

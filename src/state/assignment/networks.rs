@@ -90,6 +90,7 @@ impl AssignedNetwork {
             next_offset: 0,
             layout: None,
             former_gateways: imbl::OrdMap::new(),
+            former_services: imbl::OrdMap::new(),
         }
     }
 

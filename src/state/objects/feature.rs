@@ -135,6 +135,8 @@ features! {
         HealthIgnoresReplacedTasks;
         /// A slot's tasks of the same age have a defined order.
         NewestTaskTieBreak;
+        /// A network remembers the virtual IP that a service has released.
+        VirtualAddressReuse;
     }
 
     FOURTH "swarmr 0.2.0" {

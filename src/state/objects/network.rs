@@ -37,6 +37,10 @@ pub struct Network {
     /// A returning node gets the same one, because the gateway of an engine network cannot change.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub former_gateways: OrdMap<u32, NodeId>,
+    /// The released virtual IPs by offset, each with its service's name, until they are allocated again.
+    /// A returning service gets the same one, because clients such as nginx resolve a name only once.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub former_services: OrdMap<u32, String>,
 }
 
 /// The allocation range and the gateway of a subnet, as set by `--ip-range` and `--gateway`.

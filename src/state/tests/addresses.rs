@@ -83,6 +83,38 @@ fn a_previous_gateway_is_free_for_others() {
     assert_eq!(former_networks(&log), []);
 }
 
+/// Creates a service on network 2, and returns its virtual IP.
+fn create_with_address(log: &mut Log, id: u128, name: &str) -> Ipv4Addr {
+    log.create(id, on_network(named(name), 2));
+    let endpoint = &log.state.service(service(id)).unwrap().endpoint;
+    endpoint.virtual_addresses[&network(2)]
+}
+
+#[test]
+fn a_returning_service_gets_its_previous_virtual_address() {
+    for (mut log, is_reused) in [(Log::started(), true), (level::older_managers(1), false)] {
+        create_network(&mut log, 2, "app", "");
+        let first = create_with_address(&mut log, 1, "web");
+        log.apply(Op::RemoveService { id: service(1) });
+        assert_ne!(create_with_address(&mut log, 2, "api"), first);
+        assert_eq!(create_with_address(&mut log, 3, "web") == first, is_reused);
+    }
+}
+
+#[test]
+fn a_previous_virtual_address_is_free_for_others() {
+    let mut log = Log::started();
+    create_network(&mut log, 2, "app", "10.9.0.0/29");
+    let first = create_with_address(&mut log, 1, "web");
+    log.apply(Op::RemoveService { id: service(1) });
+    let others: Vec<Ipv4Addr> = (2..=6)
+        .map(|id| create_with_address(&mut log, id, &format!("api{id}")))
+        .collect();
+    assert_eq!(others.last(), Some(&first));
+    log.apply(Op::RemoveService { id: service(2) });
+    assert_eq!(create_with_address(&mut log, 7, "web"), others[0]);
+}
+
 #[test]
 fn exhausted_network_marks_task_waiting_once() {
     let mut log = Log::started();
