@@ -1,12 +1,14 @@
 //! Readiness check that waits for an application to listen on its published ports, and on the ports
 //! of the routes that it serves or authenticates, before it receives traffic.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarmr_runtime::probe::{NetworkProbe, ProbeProtocol};
 use swarmr_runtime::{ListenedPorts, Runtime};
 use swarmr_spec::service::Protocol;
 use swarmr_state::Feature;
-use swarmr_state::objects::task::AWAITING_PORT;
+use swarmr_state::objects::task::{AWAITING_PORT, ContainerStatus};
 use tokio::time::Instant;
 
 use super::Worker;
@@ -21,6 +23,11 @@ const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mil
 /// this engine's processes at all, and skips the check.
 const INVISIBLE_PROCESS_WAIT: Duration = Duration::from_millis(500);
 
+/// How long to wait for an application that listens to accept a connection. The queues of all its
+/// ports count, and one of them may never be empty.
+const ACCEPT_WAIT: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The readiness of one task's application.
 #[derive(Debug)]
 pub(crate) struct ReadinessCheck {
@@ -31,6 +38,8 @@ pub(crate) struct ReadinessCheck {
     open_ports: Vec<(Protocol, u16)>,
     /// Whether the process has been visible.
     was_seen: bool,
+    /// When the check connected to the ports of the routes.
+    connected_at: Option<Instant>,
     /// The port that was closed at the last check.
     waiting_reason: Option<String>,
     warning: Option<String>,
@@ -69,6 +78,7 @@ impl ReadinessCheck {
             takes_ipv6: false,
             open_ports: Vec::new(),
             was_seen: false,
+            connected_at: None,
             waiting_reason: None,
             warning: None,
         }
@@ -100,14 +110,15 @@ impl ReadinessCheck {
         self.takes_ipv6
     }
 
-    /// Checks the listening ports of process `pid`.
+    /// Checks the listening ports of a container.
     pub(crate) async fn check(
         &mut self,
         runtime: &dyn Runtime,
         config: &TaskConfig,
-        pid: i64,
+        container: Option<&ContainerStatus>,
         port_wait: PortWait,
     ) -> Readiness {
+        let pid = container.map_or(0, |it| it.pid);
         let since = *self.since.get_or_insert_with(Instant::now);
         let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
         let published: Vec<u16> = config.published_ports().filter_map(is_tcp).collect();
@@ -160,6 +171,15 @@ impl ReadinessCheck {
             (None, Some(port)) => Some(format!("{AWAITING_PORT} published port {port}")),
             (None, None) => None,
         };
+        let is_unchecked = port_wait.waits_for_routes && !port_wait.published.is_zero();
+        if let Some(container) = container
+            && is_unchecked
+            && self.waiting_reason.is_none()
+            && self.is_loading(runtime, container, &routed).await
+        {
+            let reason = "waiting for the application to accept connections";
+            self.waiting_reason = Some(reason.to_owned());
+        }
         if let Some(reason) = self.waiting_reason.clone() {
             let until = Instant::now() + self.poll.pause();
             return Readiness::Closed { reason, until };
@@ -174,16 +194,49 @@ impl ReadinessCheck {
         self.done = true;
         Readiness::Open
     }
+
+    /// Connects once to each of the open `ports`, and returns whether a connection still waits to be
+    /// accepted. A server such as gunicorn listens before it loads the application, which may fail.
+    async fn is_loading(
+        &mut self,
+        runtime: &dyn Runtime,
+        container: &ContainerStatus,
+        ports: &[u16],
+    ) -> bool {
+        if ports.is_empty() {
+            return false;
+        }
+        if self.connected_at.is_none() {
+            for port in ports.iter().copied().collect::<BTreeSet<u16>>() {
+                let probe = NetworkProbe {
+                    address: None,
+                    port,
+                    protocol: ProbeProtocol::Tcp,
+                    user_agent: None,
+                };
+                // After a failure nothing is queued, so the open port alone decides.
+                let _ = runtime.probe(container, &probe, CONNECT_TIMEOUT).await;
+            }
+        }
+        let since = *self.connected_at.get_or_insert_with(Instant::now);
+        if since.elapsed() >= ACCEPT_WAIT {
+            return false;
+        }
+        // A server that gives up empties its queue by closing the port.
+        let listened = runtime.listened_ports(container.pid, ports).await;
+        listened
+            .is_none_or(|it| it.unaccepted > 0 || !ports.iter().any(|port| it.all.contains(port)))
+    }
 }
 
 impl Worker {
     /// Checks the ports once, and pauses if the application may take longer than it has so far.
     pub(super) async fn listen(&mut self, config: &TaskConfig, port_wait: PortWait) {
-        let pid = self.record.container.as_ref().map_or(0, |it| it.pid);
+        let container = self.record.container.as_ref();
         let runtime = self.shared.runtime.clone();
         match self
             .readiness
-            .check(&*runtime, config, pid, port_wait)
+            .check(&*runtime, config, container, port_wait)
             .await
         {
             Readiness::Open => {

@@ -266,6 +266,10 @@ impl Runtime for FakeRuntime {
                 all: ports,
                 ..ListenedPorts::default()
             }),
+            FakeListeners::NotAccepting(unaccepted) => Some(ListenedPorts {
+                unaccepted,
+                ..both(among.iter().copied().collect())
+            }),
             FakeListeners::ExitsBeforeListening(task) => {
                 // A real engine learns of an exit after a delay.
                 let engine = self.clone();
@@ -322,6 +326,9 @@ impl Runtime for FakeRuntime {
         probe: &NetworkProbe,
         _timeout: Duration,
     ) -> Result<(), String> {
+        if let FakeListeners::NotAccepting(queued) = &mut *lock(&self.inner.listeners) {
+            *queued += 1;
+        }
         let state = lock(&self.inner.state);
         let found = state.find(&container.id.to_string());
         if found.is_some_and(FakeContainer::responds) {

@@ -110,6 +110,8 @@ enum FakeListeners {
     Everything,
     Ports(BTreeSet<u16>),
     OverIpv4(BTreeSet<u16>),
+    /// Every port is open, and this many connections of probes wait to be accepted.
+    NotAccepting(usize),
     /// This task exits just before its ports are checked, and the engine notices shortly after.
     ExitsBeforeListening(TaskId),
 }
@@ -221,6 +223,11 @@ impl FakeRuntime {
     /// Like `listen`, but over IPv4 only.
     pub fn listen_over_ipv4(&self, ports: impl IntoIterator<Item = u16>) {
         *lock(&self.inner.listeners) = FakeListeners::OverIpv4(ports.into_iter().collect());
+    }
+
+    /// Makes all containers listen on every port, but accept no connection.
+    pub fn listen_without_accepting(&self) {
+        *lock(&self.inner.listeners) = FakeListeners::NotAccepting(0);
     }
 
     /// Makes a task's container exit just before its listening ports are checked.

@@ -197,6 +197,26 @@ async fn saved_routes_are_served_without_a_manager_and_keys_are_saved_only_encry
 }
 
 #[tokio::test]
+async fn a_routed_task_runs_once_it_accepts_connections() {
+    let (mut node, task) = Node::with_task("web:1");
+    node.engine.listen_without_accepting();
+    let mut assignment = node.fixture.assignment();
+    let spec = Arc::make_mut(&mut assignment.specs[0].spec);
+    spec.swarmr.get_or_insert_default().routes = vec!["shop.test=3000".parse().unwrap()];
+    let agent = node.start();
+    agent.assign(assignment);
+    let reason = "waiting for the application to accept connections";
+    WAIT.eventually("the task reports what it is waiting for", async || {
+        let report = report_of(&agent, task)?;
+        (report.state == TaskState::Starting && report.err == reason).then_some(())
+    })
+    .await;
+    node.engine.listen([3000]);
+    wait_for_state(&agent, task, TaskState::Running).await;
+    agent.close().await;
+}
+
+#[tokio::test]
 async fn a_task_runs_once_it_listens_on_the_port_of_its_route() {
     let (mut node, task) = Node::with_task("web:1");
     node.engine.listen([80]);
