@@ -235,14 +235,20 @@ async fn reconnect(node: &Node, request: &JoinRequest) -> Result<(), LifecycleEr
     }
     // The first assignment lists the other managers.
     node.set_managers(vec![manager]).map_err(failed)?;
-    let session = timeout(SESSION_DEADLINE, has_session.wait_for(|it| *it));
-    if session.await.is_ok() {
+    let mut assigned = node.assigned.clone();
+    let reconnected = async {
+        drop(has_session.wait_for(|it| *it).await);
+        // A leader without a quorum serves sessions too, but still lists the old addresses.
+        let updated = assigned.wait_for(|it| it.iter().any(|it| it.managers != previous));
+        drop(updated.await);
+    };
+    if timeout(SESSION_DEADLINE, reconnected).await.is_ok() {
         return Ok(());
     }
     node.set_managers(previous).map_err(failed)?;
     Err(unreachable(
-        "that manager knows no leader that this node can reach. If the managers have lost their quorum \
-         because their addresses have changed, run swarmr recover on that manager, and then join again",
+        "no leader has sent new addresses of the managers. If they have lost their quorum because \
+         their addresses have changed, run swarmr recover on that manager, and then join again",
     ))
 }
 
