@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use swarmr_spec::NodeId;
 use swarmr_state::Task;
-use swarmr_state::objects::task::{DesiredState, Waiting};
+use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 
 use super::affinity::Affinity;
 use super::place::replicas_on;
@@ -24,6 +24,8 @@ use crate::nodes::filters::Requirements;
 use crate::reconcile::budget::Budget;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::rollout::{handover, strategy};
+
+const GIVEN_UP: &str = "its node has failed, and its replacement needs its share of the quota";
 
 /// Fails with what an unschedulable task waits for. If the task fits only once the slot's old task is
 /// gone, makes it wait for the old one's end, and returns the node on which it can be prepared meanwhile.
@@ -80,6 +82,19 @@ pub(crate) fn fall_back_for_quota(
     waiting: Waiting,
 ) -> Waiting {
     let fits = |excluded: &[Arc<Task>]| is_within_quota(reconciler, capacity, task, excluded);
+    // A failed node does not report that its tasks have stopped, so they would keep their share of
+    // the quota for a day.
+    let lost: Vec<Arc<Task>> = reconciler
+        .in_slot(task.slot)
+        .filter(|old| old.occupies_node() && !old.is_wanted() && reconciler.is_given_up(old))
+        .cloned()
+        .collect();
+    if !lost.is_empty() && fits(&lost) {
+        for old in &lost {
+            reconciler.end(old.id, TaskState::Orphaned, GIVEN_UP);
+        }
+        return waiting;
+    }
     find_blocker(reconciler, task, fits).map_or(waiting, |old| stop(reconciler, &old))
 }
 

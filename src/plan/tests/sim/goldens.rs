@@ -228,6 +228,7 @@ goldens! {
     namespaces_neither_select_nor_name_each_other: "namespaces",
     tasks_wait_for_their_quota: "quota",
     a_full_quota_blocks_no_update_or_drain: "quota_update",
+    a_full_quota_blocks_no_replacement_of_a_lost_task: "quota_node_down",
     the_example_of_the_drf_paper_gives_three_and_two_tasks: "fair_drf",
     shares_follow_weights_as_capacity_comes: "fair_weights",
     queues_of_jobs_converge_to_fair_shares: "fair_jobs",
