@@ -10,7 +10,7 @@ use super::hosts::{self, Request, SshFlags};
 use super::settings::SettingFlags;
 use super::token::{self, JoinInfo};
 use super::{LIFECYCLE_DEADLINE, get_swarm, lock};
-use crate::commands::values;
+use crate::commands::{uninstall, values};
 use crate::connect::context::Context;
 use crate::connect::docker_context;
 use crate::connect::options::Global;
@@ -134,6 +134,7 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
         address_pools: args.machine.address_pools(&args.default_addr_pool),
     };
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
+    uninstall::ensure_no_leftovers(context, global, &args.machine).await?;
     let request = api::swarm::init().json(&request);
     let node = context
         .client

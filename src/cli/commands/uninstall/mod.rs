@@ -86,6 +86,38 @@ pub(crate) async fn run(
     })
 }
 
+/// Fails if the engine has the networks of a cluster that the host's daemon has forgotten, as after a
+/// purge of the package. A new cluster would choose their subnets again, and could start no task there.
+pub(crate) async fn ensure_no_leftovers(
+    context: &Context,
+    global: &Global,
+    machine: &MachineFlags,
+) -> Result<(), Failure> {
+    let Some(socket) = machine.engine_socket() else {
+        return Ok(());
+    };
+    // The networks of a second daemon's engine may belong to the first one.
+    if !unit::applies(global, machine)
+        || !launch::missing_paths(context, global, machine)
+            .await
+            .is_empty()
+        || context.swarm_info().await?.local_node_state != "inactive"
+    {
+        return Ok(());
+    }
+    let engine = Client::new(socket, context.client.request_id()).with_deadline(ENGINE_DEADLINE);
+    // A member of the group swarmr may have no access to the engine.
+    let networks = own_networks(&engine).await.unwrap_or_default();
+    if networks.is_empty() {
+        return Ok(());
+    }
+    let message = "the engine still has networks of an earlier cluster; no cluster was created";
+    Err(Failure::new(Exit::Conflict, message).next(
+        "Run \"swarmr uninstall\" on this host, which removes that cluster's containers and networks and keeps \
+         its named volumes, and try again. To keep that cluster, use \"swarmr restore\" or \"swarmr join\" instead.",
+    ))
+}
+
 async fn ensure_not_in_cluster(context: &Context, state_dir: &Path) -> Result<(), Failure> {
     match context.client.ping().await {
         Ok(()) => {
@@ -128,11 +160,15 @@ fn disable_unit() -> Result<String, Failure> {
 
 /// Stops the process that listens on `client`'s socket.
 async fn stop_server(client: &Client, what: &str) -> Result<String, Failure> {
+    match client.server_pid().await {
+        Some(pid) => stop_process(pid, what).await,
+        None => Ok(String::new()),
+    }
+}
+
+async fn stop_process(pid: i32, what: &str) -> Result<String, Failure> {
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
-    let Some(pid) = client.server_pid().await else {
-        return Ok(String::new());
-    };
     kill(Pid::from_raw(pid), Signal::SIGTERM)
         .map_err(|error| Failure::error(format!("{what} (process {pid}): {error}")))?;
     let deadline = Instant::now() + STOP_DEADLINE;
@@ -171,16 +207,41 @@ async fn stop_dataplane(context: &Context, state_dir: &Path) -> Result<String, F
         let client = Client::new(&entry.path(), context.client.request_id());
         summary.push(stop_server(&client, "the data plane").await?);
     }
+    for pid in dataplanes_of(&state_dir.join("dataplane")) {
+        summary.push(stop_process(pid, "the data plane").await?);
+    }
     summary.retain(|summary| !summary.is_empty());
     Ok(summary.join("\n"))
 }
 
+/// Finds the data planes whose sockets were deleted with the state directory. They still hold ports.
+fn dataplanes_of(folder: &Path) -> Vec<i32> {
+    let network = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net")).ok();
+    let expected = format!("dataplane\0{}\0", folder.display());
+    let is_dataplane = |pid: &i32| {
+        let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        let arguments = line.split_once('\0').unwrap_or_default().1;
+        // A node in a container on this host uses the same path.
+        arguments.starts_with(&expected) && network(&pid.to_string()) == network("self")
+    };
+    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(is_dataplane).collect()
+}
+
+/// A container or network of the engine.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Object {
+    id: String,
+}
+
+async fn own_networks(engine: &Client) -> Result<Vec<Object>, ClientError> {
+    let request = api::networks::list().query(&[("filters", LABEL)]);
+    engine.call(request.decode_as()).await
+}
+
 async fn remove_engine_objects(context: &Context, socket: &Path) -> Result<String, Failure> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Object {
-        id: String,
-    }
     let engine = Client::new(socket, context.client.request_id()).with_deadline(ENGINE_DEADLINE);
     let query = [("all", "1"), ("filters", LABEL)];
     let request = api::containers::list().query(&query).decode_as();
@@ -195,10 +256,7 @@ async fn remove_engine_objects(context: &Context, socket: &Path) -> Result<Strin
         let request = api::containers::remove(&container.id).query(&query);
         engine.execute(request).await?;
     }
-    let request = api::networks::list()
-        .query(&[("filters", LABEL)])
-        .decode_as();
-    let networks: Vec<Object> = engine.call(request).await?;
+    let networks = own_networks(&engine).await?;
     for network in &networks {
         engine.execute(api::networks::remove(&network.id)).await?;
     }
