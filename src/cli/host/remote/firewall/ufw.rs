@@ -8,6 +8,11 @@ use super::{Facts, Goal, client_ports, node_ports, rules_for};
 
 /// A disabled ufw leaves some empty chains behind, but not the one for the user's rules.
 const USER_RULES: &str = "-j ufw-user-input";
+/// Before 0.36.2, as in Ubuntu 22.04, ufw's commands cannot name VRRP. Its files for raw rules can.
+const VRRP_IN_RULE_FILES: &str = "for v in '' 6; do \
+    rule=\"-A ufw$v-before-input -p 112 -j ACCEPT\" file=/etc/ufw/before$v.rules; \
+    grep -qxe \"$rule\" $file || sed -i \"/^# End required lines/a $rule\" $file; done; \
+    ufw reload && iptables -w 5 -C ufw-before-input -p 112 -j ACCEPT";
 
 pub(super) fn is_active(facts: &Facts) -> bool {
     facts.iptables.contains(USER_RULES)
@@ -23,7 +28,8 @@ pub(super) fn commands(goal: &Goal, facts: &Facts, peers: &[Ipv4Addr]) -> Vec<St
         commands.push(Frontend::Ufw.open_command(&ports));
     }
     if goal.has_floating_ips && !accepted.contains(&"-p vrrp") && !accepted.contains(&"-p 112") {
-        commands.push(Frontend::Ufw.open_vrrp_command());
+        let open = Frontend::Ufw.open_vrrp_command();
+        commands.push(format!("({open} || {{ {VRRP_IN_RULE_FILES}; }})"));
     }
     let port = goal.vxlan_port;
     for peer in peers {
