@@ -278,6 +278,8 @@ impl Renderer<'_> {
             forward.push(format!(
                 "oifname @{name}_bridges {FLOODED} goto {name}_drop"
             ));
+            // This host sends one to reset a connection to a lost backend. It cannot open any.
+            local.push("ct state invalid tcp flags & (syn | ack) == syn | ack accept".to_owned());
         } else {
             local.push(format!(
                 "ct status dnat meta l4proto {{ tcp, udp }} th dport {LISTEN_PORT} accept"
