@@ -78,6 +78,8 @@ pub struct Claim {
     pub priority: Priority,
     /// The number of the addresses' families for which the host has no default route.
     pub missing_default_routes: u8,
+    /// Whether the host's firewall blocks a port of the routes. Counts as one missing default route.
+    pub blocks_routes: bool,
     pub takes_over: bool,
 }
 
@@ -89,7 +91,8 @@ impl Claim {
             Priority::NotReady => 16,
             Priority::ShuttingDown => 24,
         };
-        of_priority + 2 * i32::from(self.missing_default_routes) - i32::from(self.takes_over)
+        let obstacles = i32::from(self.missing_default_routes) + i32::from(self.blocks_routes);
+        of_priority + 2 * obstacles - i32::from(self.takes_over)
     }
 }
 
@@ -388,17 +391,21 @@ mod tests {
     const READY: Claim = Claim {
         priority: Priority::Ready,
         missing_default_routes: 0,
+        blocks_routes: false,
         takes_over: false,
     };
 
     #[test]
-    fn a_default_route_counts_less_than_readiness_and_more_than_a_takeover() {
+    fn a_route_or_firewall_counts_less_than_readiness_and_more_than_a_takeover() {
         let mut penalties = Vec::new();
         for priority in [Priority::Ready, Priority::Degraded, Priority::NotReady] {
-            for missing_default_routes in 0..=2 {
+            for (missing_default_routes, blocks_routes) in
+                [(0, false), (0, true), (2, false), (2, true)]
+            {
                 let claims = [true, false].map(|takes_over| Claim {
                     priority,
                     missing_default_routes,
+                    blocks_routes,
                     takes_over,
                 });
                 penalties.extend(claims.map(Claim::penalty));

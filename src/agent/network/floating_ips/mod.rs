@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::command::{CommandRun, Trigger};
+use super::health::blocks_routes;
 use super::proxy::readiness::Verdict;
 use crate::backoff::Backoff;
 
@@ -122,6 +123,7 @@ impl FloatingIps {
         let claim = Claim {
             priority,
             missing_default_routes: missing_default_routes(&instances),
+            blocks_routes: blocks_routes(&self.description.borrow().condition.network_faults),
             takes_over: self.witness.should_take_over(&instances, &held(assigned)),
         };
         let priority_error = self.keepalived.set_priority(claim).err();

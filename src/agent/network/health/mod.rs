@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::open_ports::blocks_routes;
 use self::open_ports::{PortsInUse, RemotePort};
 use self::probes::Prober;
 use self::published_ports::PortCheck;

@@ -13,6 +13,16 @@ use swarmr_state::assignment::Assignment;
 
 use super::probes::{CONCURRENT_CONNECTIONS, Prober};
 
+const BLOCKED_PORT: &str = "the host's firewall blocks port";
+const HTTP_ROUTES: &str = "HTTP routes";
+const HTTPS_ROUTES: &str = "HTTPS routes";
+
+/// Returns whether a node's `faults` say that its own firewall blocks a port of the routes.
+pub(crate) fn blocks_routes(faults: &[String]) -> bool {
+    let mut blocked = faults.iter().filter(|it| it.starts_with(BLOCKED_PORT));
+    blocked.any(|it| it.contains(HTTP_ROUTES) || it.contains(HTTPS_ROUTES))
+}
+
 /// The ports on which a node accepts connections from other machines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PortsInUse {
@@ -79,7 +89,7 @@ impl PortsInUse {
                 .iter()
                 .map(|port| format!("{port} ({})", self.ports[port]));
             format!(
-                "the host's firewall blocks port {}: allow it with {}",
+                "{BLOCKED_PORT} {}: allow it with {}",
                 Vec::from_iter(named).join(", "),
                 closed.frontend.open_command(&closed.ports)
             )
@@ -111,8 +121,8 @@ fn served_ports(
     let routing = assignment.routing.settings.iter();
     let routes = routing.flat_map(|it| {
         [
-            (it.http_port(), "HTTP routes"),
-            (it.https_port(), "HTTPS routes"),
+            (it.http_port(), HTTP_ROUTES),
+            (it.https_port(), HTTPS_ROUTES),
         ]
     });
     let kubernetes = assignment.manager_ports.kubernetes.filter(|_| is_manager);
@@ -219,5 +229,27 @@ impl Prober {
             "a firewall blocks port {port} ({}) of {owner}: open it to clients and to the other nodes{example}",
             target.purpose
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_blocked_port_of_the_routes_counts_against_the_floating_addresses() {
+        let in_use = PortsInUse {
+            ports: BTreeMap::from([
+                (Port::tcp(80), HTTP_ROUTES),
+                (Port::tcp(443), HTTPS_ROUTES),
+                (Port::tcp(8099), "readiness endpoint"),
+            ]),
+            ..PortsInUse::default()
+        };
+        for (port, expected) in [(80, true), (443, true), (8099, false), (22, false)] {
+            let rules = format!("-P INPUT ACCEPT\n-A INPUT -p tcp -m tcp --dport {port} -j DROP\n");
+            let faults = in_use.blocked_by(&HostFirewall::parse(&rules, ""));
+            assert_eq!(blocks_routes(&faults), expected, "{faults:?}");
+        }
     }
 }
