@@ -342,8 +342,7 @@ fn the_docker_cli_fails_if_its_update_is_rolled_back() -> Result<()> {
     web["deploy"]["labels"] = json!({"swarmr.route": "shop.test=80"});
     web["deploy"]["rollback_config"] = json!({"monitor": "100ms"});
     deploy(node, &json!({"web": web}))?.ok()?;
-    let flags = "--update-progress-deadline 2s --image web:2";
-    run(node, &format!("service update {flags} shop_web"));
+    let prepare = "service update --update-progress-deadline 2s --image web:2 shop_web";
     let docker = |line: &str| {
         let mut docker = Command::new(&docker_clients()[0]);
         docker.env("DOCKER_HOST", format!("unix://{}", node.socket().display()));
@@ -356,6 +355,7 @@ fn the_docker_cli_fails_if_its_update_is_rolled_back() -> Result<()> {
         "service rollback -q shop_web",
         &format!("stack deploy --detach=false --resolve-image never -c {file} shop"),
     ] {
+        run(node, prepare);
         let failed = docker("service update -q --no-resolve-image --image closed:2 shop_web")?;
         assert_eq!(failed.code, Some(1), "{failed}");
         assert!(failed.stderr.contains("port 80"), "{failed}");

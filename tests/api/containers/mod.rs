@@ -273,6 +273,7 @@ async fn a_route_may_not_ask_a_running_service_on_a_closed_port() {
     for is_local in [true, false] {
         let cluster = Cluster::start().await;
         let server = &cluster.server;
+        server.control.raise_level();
         let create = async |name: &str, route: String| {
             let spec = json!({"Name": name, "Labels": {"swarmr.route": route},
                 "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
