@@ -175,12 +175,16 @@ fn networking_state_format_is_compatible_with_releases() {
     };
     group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     let assignment = state.assignment(node(2), Stamp::default(), &BTreeSet::new());
-    check_sample(&mut group, "assignment", &assignment.unwrap());
-    check_sample(
-        &mut group,
-        "network-with-range",
-        &**with_range().network(RANGED).unwrap(),
-    );
+    let assignment = assignment.unwrap();
+    check_sample(&mut group, "assignment", &assignment);
+    let mut services = assignment.networks.iter().flat_map(|it| &it.services);
+    let mut service = services.next().unwrap().clone();
+    service.auth_ports = vec![4180];
+    check_sample(&mut group, "service-with-auth-ports", &service);
+    let mut network = (**with_range().network(RANGED).unwrap()).clone();
+    check_sample(&mut group, "network-with-range", &network);
+    network.former_services.insert(130, "web".to_owned());
+    check_sample(&mut group, "network-with-former-service", &network);
     group.finish();
 }
 
