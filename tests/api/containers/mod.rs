@@ -12,6 +12,7 @@ use swarmr::api::{Control as _, EngineProxy};
 use swarmr::spec::{NodeId, TaskId};
 use swarmr::state::node::NodeState;
 use swarmr::state::task::{Slot, TaskState};
+use swarmr_state::objects::level::Release;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
@@ -273,6 +274,10 @@ async fn a_route_may_not_ask_a_running_service_on_a_closed_port() {
     for is_local in [true, false] {
         let cluster = Cluster::start().await;
         let server = &cluster.server;
+        for node in server.control.state().nodes() {
+            let release = Some(Release::of_this_program());
+            server.control.describe(node.id, |it| it.release = release);
+        }
         server.control.raise_level();
         let create = async |name: &str, route: String| {
             let spec = json!({"Name": name, "Labels": {"swarmr.route": route},

@@ -125,6 +125,7 @@ fn a_second_run_does_only_what_is_left() {
 fn a_member_must_already_run_with_the_daemon_options() {
     let mut goal = goal();
     goal.cluster = Some(cluster("a"));
+    goal.managers = 0;
     goal.daemon_options = vec![DaemonOption {
         flag: "--metrics",
         value: Some("127.0.0.1:9100".to_owned()),
