@@ -98,10 +98,10 @@ pub(crate) async fn ensure_no_leftovers(
     };
     // The networks of a second daemon's engine may belong to the first one.
     if !unit::applies(global, machine)
+        || context.swarm_info().await?.local_node_state != "inactive"
         || !launch::missing_paths(context, global, machine)
             .await
             .is_empty()
-        || context.swarm_info().await?.local_node_state != "inactive"
     {
         return Ok(());
     }

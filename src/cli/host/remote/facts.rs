@@ -22,7 +22,7 @@ pub(crate) struct Facts {
     /// The installed ones of those that the plan asks about.
     pub(super) programs: BTreeSet<String>,
     pub(super) has_systemd: bool,
-    /// Those of the unit's daemon, separated by NUL. Empty if it is not running.
+    /// Those of the daemon, separated by NUL. Empty if its process was not found.
     pub(super) daemon_arguments: String,
     pub(super) daemon_environment: String,
     pub(super) has_engine_socket: bool,

@@ -18,11 +18,14 @@ for program in apt-get dnf dockerd ip keepalived modprobe nft swarmr; do
     if command -v "$program" >/dev/null; then echo "program $program"; fi
 done
 if [ -d /run/systemd/system ]; then echo "has systemd"; fi
-daemon=$(systemctl show --property MainPID --value swarmr.service 2>/dev/null)
-if [ "${daemon:-0}" != 0 ]; then
-    tr '\0' '\n' <"/proc/$daemon/cmdline" | prefix daemon-argument
-    tr '\0' '\n' <"/proc/$daemon/environ" | grep '^SWARMR_' | prefix daemon-variable
-fi
+grep -lsx swarmr /proc/[0-9]*/comm | while read -r name; do
+    process=${name%/comm}
+    # A daemon in another network namespace is another node.
+    [ "$(readlink "$process/ns/net")" = "$(readlink /proc/self/ns/net)" ] || continue
+    tr '\0' '\n' <"$process/cmdline" | grep -qx daemon || continue
+    tr '\0' '\n' <"$process/cmdline" | prefix daemon-argument
+    tr '\0' '\n' <"$process/environ" | grep '^SWARMR_' | prefix daemon-variable
+done 2>/dev/null
 if [ -S "$1" ] && ! refuses "$1"; then echo "has engine-socket"; fi
 if [ -e /etc/docker/daemon.json ]; then echo "has engine-settings"; fi
 if [ -e "$2/node/settings.json" ]; then echo "has cluster-state"; fi

@@ -108,8 +108,8 @@ pub(super) enum PlanError {
     )]
     DaemonStopped,
     #[error(
-        "it is already in the cluster, and its daemon runs without this {0}; change that in \
-         /etc/systemd/system/swarmr.service.d/daemon-options.conf there and restart the daemon, or \
+        "it is already in the cluster, and its daemon runs without this {0}; restart the daemon \
+         with it (systemd's are in /etc/systemd/system/swarmr.service.d/daemon-options.conf), or \
          give the option only to new hosts, with \"swarmr node add\""
     )]
     OtherOptions(String),
@@ -256,7 +256,7 @@ fn check_daemon_options(goal: &Goal, facts: &Facts, plan: &mut HostPlan) -> Resu
         return Err(PlanError::OtherOptions(flags));
     }
     plan.warnings.push(format!(
-        "it is already in the cluster, and systemd does not run its daemon; if that lacks {flags}, restart it yourself"
+        "it is already in the cluster, and its daemon's process was not found; if that lacks {flags}, restart it yourself"
     ));
     Ok(())
 }
