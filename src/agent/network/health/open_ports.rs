@@ -17,7 +17,7 @@ const BLOCKED_PORT: &str = "the host's firewall blocks port";
 const HTTP_ROUTES: &str = "HTTP routes";
 const HTTPS_ROUTES: &str = "HTTPS routes";
 
-/// Returns whether a node's `faults` say that its own firewall blocks a port of the routes.
+/// Returns whether a node's `faults` report that its own firewall blocks a port of the routes.
 pub(crate) fn blocks_routes(faults: &[String]) -> bool {
     let mut blocked = faults.iter().filter(|it| it.starts_with(BLOCKED_PORT));
     blocked.any(|it| it.contains(HTTP_ROUTES) || it.contains(HTTPS_ROUTES))

@@ -87,7 +87,7 @@ pub(super) async fn check_data(
 
 /// Returns the names and targets of the volumes in `old` at whose targets `new` mounts nothing.
 fn unmounted_volumes<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Vec<(&'a str, &'a str)> {
-    // Another image may keep its data elsewhere.
+    // Another image may keep its data at another path.
     if old.labels.get(IMAGE) != new.labels.get(IMAGE) {
         return Vec::new();
     }
