@@ -81,6 +81,8 @@ pub(crate) struct TaskConfig {
     pub(crate) spec: Arc<ServiceSpec>,
     /// Set while the task is paused when it is idle.
     pub(crate) pause_policy: Option<Box<Autoscale>>,
+    /// Whether other services wait for it to complete.
+    pub(crate) is_awaited: bool,
     pub(crate) host_ports: Vec<PortConfig>,
     /// The ports on which routes ask it to authenticate their requests.
     pub(crate) auth_ports: Vec<u16>,
@@ -143,8 +145,8 @@ impl TaskConfig {
         let mut container = self
             .init_at(stage)
             .map_or_else(|| own.clone(), |init| init.container(own));
-        if self.spec.mode.is_job() && container.healthcheck.is_none() {
-            // An image's check is meant for its server, and would kill a job that takes long.
+        if (self.spec.mode.is_job() || self.is_awaited) && container.healthcheck.is_none() {
+            // An image's check is meant for its server, and would kill a long job or migration.
             container.healthcheck.get_or_insert_default().test = vec!["NONE".to_owned()];
         }
         container
@@ -239,6 +241,7 @@ pub(crate) fn task_configs(
                 delay: task.delay,
                 spec: spec.spec.clone(),
                 pause_policy: spec.pause_policy.clone(),
+                is_awaited: spec.is_awaited,
                 host_ports: spec.host_ports.clone(),
                 auth_ports: auth_ports
                     .get(&task.service)

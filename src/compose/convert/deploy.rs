@@ -1,6 +1,5 @@
 //! Converts a service's `deploy` section and the equivalent service-level keys.
 
-use swarmr_spec::container::Healthcheck;
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::policy::{RestartCondition, UpdateConfig};
 use swarmr_spec::service::{
@@ -103,8 +102,7 @@ pub(super) fn restart_policy(
     Some(policy)
 }
 
-/// Applies Compose's default restart policy, `no`, to a service whose completion others wait for, and
-/// turns its image's health check off. That is meant for the server, and would kill a long migration.
+/// Applies Compose's default restart policy, `no`, to a service whose completion others wait for.
 pub(super) fn run_once(spec: &mut ServiceSpec, service: &Fields<'_>) {
     if matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_)) {
         return;
@@ -112,13 +110,7 @@ pub(super) fn run_once(spec: &mut ServiceSpec, service: &Fields<'_>) {
     let policy = spec.task_template.restart_policy.get_or_insert_default();
     if *policy.condition.get_or_insert(RestartCondition::None) == RestartCondition::Any {
         service.warn("other services wait for it to complete, but its restart policy runs it again after every exit");
-        return;
     }
-    let container = &mut spec.task_template.container_spec;
-    container.healthcheck.get_or_insert_with(|| Healthcheck {
-        test: vec!["NONE".to_owned()],
-        ..Healthcheck::default()
-    });
 }
 
 /// Parses `restart`: `no`, `always`, `unless-stopped` or `on-failure[:ATTEMPTS]`.

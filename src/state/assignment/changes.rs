@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
+use swarmr_spec::extension::dependency::Dependency;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
 use crate::objects::account_token::ACCOUNTS;
 use crate::objects::document::{CLAIMS, PERSISTENT_VOLUMES};
 use crate::store::difference::between;
-use crate::{Difference, Network, Node, State, Task};
+use crate::{Difference, Network, Node, Service, State, Task};
 
 /// The objects to compute again. They may exist in either state or in both.
 #[derive(Debug)]
@@ -37,6 +38,7 @@ impl Changes {
         let services = new.changed_services(old).chain(departed);
         let mut services: BTreeSet<ServiceId> =
             services.filter_map(new_or_old).map(|it| it.id).collect();
+        services.extend(changed_dependencies(old, new));
         if old.level() != new.level() {
             services.extend(new.services.keys().chain(new.departed.keys()));
         } else if !networks.is_empty() {
@@ -109,6 +111,22 @@ impl State {
             ..Self::default()
         }
     }
+}
+
+/// Returns the services that others have begun or ceased to depend on.
+fn changed_dependencies(old: &State, new: &State) -> BTreeSet<ServiceId> {
+    fn dependencies(service: Option<&Arc<Service>>) -> &[Dependency] {
+        service
+            .and_then(|service| service.spec.swarmr.as_ref())
+            .map_or(&[], |extension| &extension.depends_on)
+    }
+    new.changed_services(old)
+        .map(|(before, after)| [dependencies(before), dependencies(after)])
+        .filter(|[before, after]| before != after)
+        .flatten()
+        .flatten()
+        .filter_map(|dependency| Some(new.service_named(&dependency.service)?.id))
+        .collect()
 }
 
 /// Returns the services whose labels, specs or tasks' addresses can differ. Unlike

@@ -38,6 +38,9 @@ pub struct AssignedSpec {
     /// current settings, which can be newer than `spec`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_policy: Option<Box<Autoscale>>,
+    /// Whether the service is meant to complete, and other services wait for that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_awaited: bool,
 }
 
 /// Compares specs by pointer first, because they can be large and are compared on every change.
@@ -47,6 +50,7 @@ impl PartialEq for AssignedSpec {
             && self.namespace == other.namespace
             && self.revision == other.revision
             && self.pause_policy == other.pause_policy
+            && self.is_awaited == other.is_awaited
             && (Arc::ptr_eq(&self.spec, &other.spec)
                 || (self.spec == other.spec && self.host_ports == other.host_ports))
     }
@@ -106,6 +110,9 @@ impl State {
                 .filter(|_| self.supports(Feature::AssignedRevisions))
                 .unwrap_or(0),
             pause_policy: service.pause_policy().cloned().map(Box::new),
+            is_awaited: !spec.mode.is_job()
+                && self.supports(Feature::AtomicReleases)
+                && self.service(key.0).is_some_and(|live| self.runs_once(live)),
             service: key.0,
             spec_version: key.1,
             spec: spec.clone(),

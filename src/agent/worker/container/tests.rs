@@ -28,6 +28,7 @@ fn config(spec: ContainerSpec) -> TaskConfig {
         want: DesiredPhase::Running,
         spec: Arc::new(service),
         pause_policy: None,
+        is_awaited: false,
         auth_ports: Vec::new(),
         host_ports: Vec::new(),
         networks: Vec::new(),
@@ -238,4 +239,22 @@ fn unsupported_settings_are_rejected_by_name() {
     Arc::make_mut(&mut config.spec).task_template.runtime = Some("plugin".to_owned());
     let error = desired_container(&config, &NodeDescription::default(), u32::MAX).unwrap_err();
     assert!(error.to_string().contains("runtime"), "{error}");
+}
+
+#[test]
+fn a_migration_has_only_the_health_check_of_its_spec() {
+    let mut checked = ContainerSpec::default();
+    checked.healthcheck.get_or_insert_default().test = vec!["CMD".to_owned(), "ok".to_owned()];
+    for (spec, is_awaited, expected) in [
+        (ContainerSpec::default(), false, None),
+        (ContainerSpec::default(), true, Some("NONE")),
+        (checked, true, Some("CMD ok")),
+    ] {
+        let config = TaskConfig {
+            is_awaited,
+            ..config(spec)
+        };
+        let check = config.container_at(0).healthcheck;
+        assert_eq!(check.map(|check| check.test.join(" ")).as_deref(), expected);
+    }
 }

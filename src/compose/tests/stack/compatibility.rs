@@ -356,18 +356,3 @@ fn braces_in_a_variable_reach_the_container_unless_they_are_placeholders() {
     assert_eq!(in_container(r#"{{"{{"}}x}}"#).unwrap(), "V={{x}}");
     assert_eq!(in_container("{{.Task.Nope}}"), None);
 }
-
-#[test]
-fn a_migration_has_only_the_health_check_of_its_file() {
-    let awaits = "depends_on: {a: {condition: service_completed_successfully}}";
-    for (key, test) in [
-        ("user: app", json!(["NONE"])),
-        ("healthcheck: {test: [CMD, ok]}", json!(["CMD", "ok"])),
-    ] {
-        let file = format!("{SERVICE}{key}\n  b: {{image: a, {awaits}}}\n");
-        let (services, _) = load(&[("compose.yml", file)], &[]);
-        assert_eq!(at(&services, "~/Healthcheck/Test"), test);
-        let dependant = "/1/TaskTemplate/ContainerSpec/Healthcheck";
-        assert_eq!(at(&services, dependant), Value::Null);
-    }
-}

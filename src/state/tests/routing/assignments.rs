@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use swarmr_spec::extension::StepUnit;
+use swarmr_spec::extension::dependency::{Condition, Dependency};
+use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::STACK_LABEL;
 
 use super::super::assignment_deltas::Sessions;
@@ -420,4 +422,36 @@ fn a_renamed_authentication_service_is_asked_until_its_release_succeeds() {
     assert_eq!(asked(cluster.after(|log| log.running(3, 1, 1))), "shop_old");
     let finished = cluster.after(|log| finish_release(log, ReleaseVerdict::Converged));
     assert_eq!(asked(finished), "shop_new");
+}
+
+#[test]
+fn nodes_learn_whether_others_await_a_service() {
+    let is_awaited = |cluster: &mut CheckedCluster| {
+        let state = &cluster.log.state;
+        cluster.sessions.sync(state);
+        let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
+        assignment.unwrap().specs[0].is_awaited
+    };
+    let mut cluster = CheckedCluster::new();
+    let mut migration = in_stack("migrate", &[]);
+    let policy = migration
+        .task_template
+        .restart_policy
+        .get_or_insert_default();
+    policy.condition = Some(RestartCondition::None);
+    accepted(cluster.log.create(1, migration));
+    cluster.log.running(1, 1, 1);
+    assert!(!is_awaited(&mut cluster));
+
+    let mut web = in_stack("web", &[]);
+    web.swarmr.get_or_insert_default().depends_on = vec![Dependency {
+        service: "shop_migrate".to_owned(),
+        condition: Condition::Completed,
+        on_update: true,
+    }];
+    accepted(cluster.log.create(2, web));
+    assert!(is_awaited(&mut cluster));
+
+    accepted(cluster.log.apply(Op::RemoveService { id: service(2) }));
+    assert!(!is_awaited(&mut cluster));
 }

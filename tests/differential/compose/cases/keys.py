@@ -503,7 +503,7 @@ def cases() -> list[Case]:
         with_top_level("secrets: {it: {file: missing}}").differs(STRICTER, "refused"),
         with_top_level("secrets: {it: {environment: UNSET}}").differs(STRICTER, "refused"),
         with_top_level("secrets: {it: {content: text}}").differs(LENIENT, "accepted"),
-        with_keys(completes).differs(RESTART, "Condition", "Test"),
+        with_keys(completes).differs(RESTART, "Condition"),
         with_keys("ports: ['8000-8002:80']").differs(SWARM_RULES, "Ports", "printed"),
         with_keys("ports: [{target: 80, published: 8000-8002}]").differs(SWARM_RULES, "Ports", "printed"),
         with_keys("ports: ['80:80']\nnetwork_mode: host").differs(STRICTER, "Ports", "warning"),
