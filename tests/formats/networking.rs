@@ -185,6 +185,15 @@ fn networking_state_format_is_compatible_with_releases() {
     check_sample(&mut group, "network-with-range", &network);
     network.former_services.insert(130, "web".to_owned());
     check_sample(&mut group, "network-with-former-service", &network);
+    let inherited = [172, 30, 0, 130].into();
+    service.inherited_addresses = vec![inherited];
+    check_sample(&mut group, "service-with-inherited-address", &service);
+    let mut endpoint = state.service(service.service).unwrap().endpoint.clone();
+    endpoint.inherited_addresses = vec![(RANGED, inherited)];
+    check_sample(&mut group, "endpoint-with-inherited-address", &endpoint);
+    let mut spec = assignment.specs[0].clone();
+    spec.is_awaited = true;
+    check_sample(&mut group, "awaited-spec", &spec);
     group.finish();
 }
 

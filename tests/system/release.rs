@@ -34,7 +34,7 @@ pub(super) enum ReleaseKind {
     Moved,
     /// A new worker keeps crashing after its monitor time, while a slow migration runs.
     CrashingWorker,
-    /// The routed service has another name, and starts slowly.
+    /// The routed service has another name, keeps the old one as an alias, and starts slowly.
     Renamed,
     /// The route moves to a new service that starts slowly, and the old one is updated.
     HandedOver,
@@ -115,6 +115,9 @@ impl ReleaseKind {
             ("default", 80)
         };
         web["networks"] = json!([network]);
+        if self == Self::Renamed {
+            web["networks"] = json!({network: {"aliases": ["web"]}});
+        }
         web["x-swarmr"] = json!({"routes": [format!("{HOST}={port},tls=off")], "update": {"progress_deadline": deadline}});
         let after = |name: &str| json!({name: {"condition": "service_completed_successfully"}});
         web["depends_on"] = after("migrate");
@@ -176,6 +179,9 @@ impl Run {
             .ok()
             .context(Violation::Refused)?;
         self.wait_for_release(serving)?;
+        let web = self.cluster.hosts[0]
+            .swarmr_api()?
+            .get("/services/site_web")?;
 
         let mut scripts: Vec<String> = earlier
             .iter()
@@ -208,9 +214,29 @@ impl Run {
         match (output.succeeded(), last.works()) {
             (true, false) => Err(Violation::FalseSuccess).context(format!("{last:?}")),
             (false, true) => Err(Violation::Refused).context(output.to_string()),
+            (true, true) if *last == ReleaseKind::Renamed => {
+                self.wait_for_release(self.last_release)?;
+                self.check_virtual_ip(&web)
+            }
             (true, true) => self.wait_for_release(self.last_release),
             (false, false) => self.wait_for_release(serving),
         }
+    }
+
+    /// Checks that a client which still has the address of a replaced service reaches the newest release.
+    fn check_virtual_ip(&self, replaced: &Value) -> Result<()> {
+        if self.cluster.engine != Engine::Docker {
+            return Ok(());
+        }
+        let cidr = text(replaced, "/Endpoint/VirtualIPs/0/Addr");
+        let (address, _) = cidr.split_once('/').context("no virtual IP")?;
+        let request = format!("curl -fsS --noproxy '*' -m 2 http://{address}/");
+        eventually("the previous virtual IP serves", WAIT_LIMIT, || {
+            let seen = self.cluster.run(&request, WAIT_LIMIT)?.ok()?;
+            ensure!(seen == self.last_release.to_string(), "release {seen} does");
+            Ok(())
+        })
+        .context(Violation::Outage)
     }
 
     fn deploy_script(&mut self, release: ReleaseKind, options: &str) -> String {

@@ -381,6 +381,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 wakes: false,
                 is_workload: false,
                 auth_ports: Vec::new(),
+                inherited_addresses: Vec::new(),
                 stack: None,
                 namespace: String::new(),
             });

@@ -3,6 +3,7 @@
 
 mod conflicts;
 mod entry_point;
+mod inherited;
 mod outgoing;
 mod ports;
 mod prefix_set;
@@ -178,11 +179,14 @@ impl State {
                 virtual_addresses.insert(id, address);
             }
         }
-        Ok(Endpoint {
+        let mut endpoint = Endpoint {
             ports,
             virtual_addresses,
             outgoing_networks,
-        })
+            inherited_addresses: previous.inherited_addresses.clone(),
+        };
+        self.prune_inherited_addresses(&mut endpoint);
+        Ok(endpoint)
     }
 
     /// Returns a service's virtual IP to the pool.

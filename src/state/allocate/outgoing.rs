@@ -81,6 +81,7 @@ impl State {
         for (network, address) in addresses.extract_if(.., |network, _| !kept.contains(network)) {
             self.release_virtual_address(network, address, &service.spec);
         }
+        self.prune_inherited_addresses(&mut service.endpoint);
         self.put_service(index, service);
     }
 }

@@ -211,6 +211,7 @@ impl State {
         for (network, address) in &service.endpoint.virtual_addresses {
             self.release_virtual_address(*network, *address, &service.spec);
         }
+        self.release_inherited(service.endpoint.inherited_addresses.iter().copied());
         let tasks: Vec<_> = self.tasks_of(id).map(|task| task.id).collect();
         for task in tasks {
             let never_ran = self.tasks.get(task).is_some_and(|task| task.node.is_none());

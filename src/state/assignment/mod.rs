@@ -225,8 +225,9 @@ impl Assignment {
     pub fn services_at(&self, addresses: &BTreeSet<Ipv4Addr>) -> BTreeSet<ServiceId> {
         let services = self.networks.iter().flat_map(|network| &network.services);
         let matching = services.filter(|service| {
-            let address = service.virtual_address;
-            address.is_some_and(|address| addresses.contains(&address))
+            service
+                .virtual_addresses()
+                .any(|address| addresses.contains(&address))
         });
         matching.map(|service| service.service).collect()
     }

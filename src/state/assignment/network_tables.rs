@@ -131,6 +131,7 @@ impl NetworkDelta {
                 stack: new.stack.clone(),
                 namespace: new.namespace.clone(),
                 auth_ports: new.auth_ports.clone(),
+                inherited_addresses: new.inherited_addresses.clone(),
                 endpoints: Vec::new(),
                 ..**new
             },

@@ -143,6 +143,19 @@ pub struct NetworkService {
     /// The ports on which the specs of routes ask it for authentication, even if those routes are not in effect yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub auth_ports: Vec<u16>,
+    /// The virtual IPs of the services that it has replaced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub inherited_addresses: Vec<Ipv4Addr>,
+}
+
+impl NetworkService {
+    /// Returns every address that is balanced over its tasks.
+    pub fn virtual_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.virtual_address
+            .iter()
+            .chain(&self.inherited_addresses)
+            .copied()
+    }
 }
 
 /// A port of a service's tasks.
@@ -370,6 +383,13 @@ impl State {
             wakes: service.wakes(),
             is_workload: service.spec.is_workload(),
             auth_ports: self.auth_ports_of(service),
+            inherited_addresses: service
+                .endpoint
+                .inherited_addresses
+                .iter()
+                .filter(|(id, _)| *id == network.id)
+                .map(|(_, address)| *address)
+                .collect(),
             stack: service
                 .spec
                 .stack()

@@ -259,7 +259,10 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
         let known = match holder {
             Holder::Gateway(node) => state.nodes.contains_key(node),
             Holder::Service(service) => state.service(*service).is_some_and(|service| {
-                service.endpoint.virtual_addresses.get(&network.id) == Some(&address)
+                service
+                    .endpoint
+                    .all_addresses()
+                    .any(|own| own == (network.id, address))
             }),
             Holder::Task(task) => state.task(*task).is_some_and(|task| {
                 !task.has_ended() && address_on(task, network.id) == Some(address)
@@ -281,18 +284,21 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
         });
     }
     for service in state.services.values() {
-        let Some(address) = service.endpoint.virtual_addresses.get(&network.id) else {
-            continue;
-        };
-        let holder = network
-            .subnet
-            .offset(*address)
-            .and_then(|offset| network.held.get(&offset));
-        found.require(
-            holder == Some(&Holder::Service(service.id)),
-            Object("service", service.name()),
-            || format!("has virtual address {address}, which is not allocated to it"),
-        );
+        for (_, address) in service
+            .endpoint
+            .all_addresses()
+            .filter(|(id, _)| *id == network.id)
+        {
+            let holder = network
+                .subnet
+                .offset(address)
+                .and_then(|offset| network.held.get(&offset));
+            found.require(
+                holder == Some(&Holder::Service(service.id)),
+                Object("service", service.name()),
+                || format!("has virtual address {address}, which is not allocated to it"),
+            );
+        }
     }
 }
 

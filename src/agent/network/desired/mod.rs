@@ -158,7 +158,7 @@ fn balancing(
             .iter()
             .flat_map(|network| &network.services)
             .filter(|service| service.wakes)
-            .filter_map(|service| service.virtual_address)
+            .flat_map(NetworkService::virtual_addresses)
             .collect(),
         proxy_ports: (assignment.routing.settings.iter())
             .flat_map(|settings| [settings.http_port(), settings.https_port()])
@@ -181,7 +181,7 @@ fn vips_with_failed_nodes(
     services
         .values()
         .filter(|service| service.endpoints.iter().any(has_failed))
-        .filter_map(|service| service.virtual_address)
+        .flat_map(|service| service.virtual_addresses())
         .collect()
 }
 
@@ -247,7 +247,7 @@ fn overlay(
         vips: network
             .services
             .iter()
-            .filter_map(|service| service.virtual_address)
+            .flat_map(NetworkService::virtual_addresses)
             .chain(selectors::on_network(assignment, network.id).filter_map(|it| it.address))
             .collect(),
         internal: network.internal,
@@ -340,10 +340,10 @@ fn vips<'a>(
     local_node: NodeId,
     exclusions: &'a Exclusions,
 ) -> impl Iterator<Item = DesiredVip> + 'a {
-    network.services.iter().filter_map(move |service| {
-        Some(DesiredVip {
+    network.services.iter().flat_map(move |service| {
+        service.virtual_addresses().map(move |address| DesiredVip {
             name: format!("{} on {}", service.name, network.name),
-            address: service.virtual_address?,
+            address,
             backends: backend_selection::select_backends(
                 named_addresses(service, exclusions),
                 service,

@@ -70,7 +70,7 @@ fn ingress_partition(assignment: &Assignment) -> Option<DesiredPartition> {
     }
     for service in &ingress.services {
         if let Some(group) = groups.get_mut(&service.namespace) {
-            group.extend(service.virtual_address);
+            group.extend(service.virtual_addresses());
             group.extend(service.endpoints.iter().map(|it| it.address));
         }
     }

@@ -98,6 +98,7 @@ impl State {
                 next.index_service(id, None);
             }
         }
+        next.inherit_addresses(index, self.stack_services(stack));
         next.releases.extend(history.map(|it| (stack.clone(), it)));
         let mut skipped = progress.obsolete_migrations.clone();
         if commit.skips_migrations {

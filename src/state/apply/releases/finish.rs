@@ -45,7 +45,9 @@ impl State {
                 status: ReleaseStatus::Succeeded,
                 message: String::new(),
             });
+            let previous: Vec<_> = self.stack_services(stack).cloned().collect();
             self.remove_obsolete(index, at, &progress);
+            self.inherit_addresses(index, &previous);
             return self.forget_removed_stack(&[(STACK_LABEL.to_owned(), stack.to_owned())].into());
         };
         let overdue = failure.task.filter(|_| stops_task);
@@ -75,6 +77,7 @@ impl State {
         let migrations = self.migrations_among(&created);
         let rollback = next.undo_release(index, at, &release, &progress.undo, migrations);
         if rollback.is_ok() {
+            next.inherit_addresses(index, self.stack_services(stack));
             next.releases
                 .extend(history.map(|it| (stack.to_owned(), it)));
             *self = next;

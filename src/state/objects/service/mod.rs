@@ -155,6 +155,21 @@ pub struct Endpoint {
     /// names and virtual IPs there, and the routing mesh can still use the first one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outgoing_networks: Vec<NetworkId>,
+    /// The virtual IPs of the services that it has replaced, oldest first. They lead to its tasks, but
+    /// DNS does not return them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inherited_addresses: Vec<(NetworkId, Ipv4Addr)>,
+}
+
+impl Endpoint {
+    /// Returns the inherited virtual IPs, and then the service's own.
+    pub(crate) fn all_addresses(&self) -> impl Iterator<Item = (NetworkId, Ipv4Addr)> {
+        let own = self
+            .virtual_addresses
+            .iter()
+            .map(|(network, address)| (*network, *address));
+        self.inherited_addresses.iter().copied().chain(own)
+    }
 }
 
 /// An update or rollback in progress, or the outcome of the last one. All of its state is here, so

@@ -1,5 +1,6 @@
 //! The routing that nodes receive.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use swarmr_spec::extension::StepUnit;
@@ -298,19 +299,36 @@ fn begin_rename(log: &mut Log, successor: ServiceSpec, mut effects: Vec<Op>) {
         spec: Box::new(successor),
         login: None,
     });
+    begin_release(log, effects, vec![StackObject::Service(service(2))]);
+}
+
+fn begin_release(log: &mut Log, effects: Vec<Op>, removals: Vec<StackObject>) {
     let commit = ReleaseCommit {
         stack: "shop".to_owned(),
         author: "ci".to_owned(),
         origin: ReleaseOrigin::Deploy(Arc::default()),
         seen: log.state.index(),
         effects,
-        removals: vec![StackObject::Service(service(2))],
+        removals,
         skips_migrations: false,
         always_rolls_back: false,
         timeout: None,
         is_rotation: false,
     };
     accepted(log.apply(ReleaseStep::Commit(commit).into()));
+}
+
+fn rollback() -> ReleaseVerdict {
+    ReleaseVerdict::Failed {
+        failure: ReleaseFailure {
+            kind: ReleaseFailureKind::CrashLoop,
+            service: "shop_new".to_owned(),
+            task: None,
+        },
+        message: String::new(),
+        rolls_back: true,
+        stops_task: false,
+    }
 }
 
 fn finish_release(log: &mut Log, verdict: ReleaseVerdict) {
@@ -344,16 +362,6 @@ fn a_renamed_service_keeps_its_port_and_certificate_until_its_release_succeeds()
             expected
         );
     };
-    let rollback = ReleaseVerdict::Failed {
-        failure: ReleaseFailure {
-            kind: ReleaseFailureKind::CrashLoop,
-            service: "shop_new".to_owned(),
-            task: None,
-        },
-        message: String::new(),
-        rolls_back: true,
-        stops_task: false,
-    };
     let renaming = || {
         let mut cluster = CheckedCluster::new();
         create_secret(&mut cluster.log, 1, "old", "old");
@@ -366,7 +374,7 @@ fn a_renamed_service_keeps_its_port_and_certificate_until_its_release_succeeds()
         assert_served_by(&mut cluster, "old");
         cluster
     };
-    for (verdict, winner) in [(ReleaseVerdict::Converged, "new"), (rollback, "old")] {
+    for (verdict, winner) in [(ReleaseVerdict::Converged, "new"), (rollback(), "old")] {
         let mut cluster = renaming();
         let third = publishing(in_stack("third", &[]), 8080, PublishMode::Ingress);
         refused(cluster.log.create(3, third), "8080");
@@ -454,4 +462,84 @@ fn nodes_learn_whether_others_await_a_service() {
 
     accepted(cluster.log.apply(Op::RemoveService { id: service(2) }));
     assert!(!is_awaited(&mut cluster));
+}
+
+fn create_backend(id: u128, alias: &str) -> Op {
+    let mut spec = on_network(in_stack(&format!("api{id}"), &[]), 2);
+    spec.task_template.networks[0].aliases = vec![alias.to_owned()];
+    Op::CreateService {
+        id: service(id),
+        spec: Box::new(spec),
+        login: None,
+    }
+}
+
+impl CheckedCluster {
+    fn with_backend() -> Self {
+        let mut cluster = Self::new();
+        create_network(&mut cluster.log, 2, "app", "10.9.0.0/24");
+        accepted(cluster.log.apply(create_backend(1, "backend")));
+        cluster
+    }
+
+    /// Returns the addresses that lead to a service's tasks.
+    fn virtual_addresses(&mut self, name: &str) -> BTreeSet<Ipv4Addr> {
+        let state = &self.log.state;
+        self.sessions.sync(state);
+        let services = state.services_on(state.network(network(2)).unwrap());
+        let service = services.iter().find(|service| service.name == name);
+        service.unwrap().virtual_addresses().collect()
+    }
+}
+
+#[test]
+fn a_renamed_service_inherits_the_virtual_address_if_it_keeps_an_alias() {
+    for (alias, inherits) in [("backend", true), ("other", false)] {
+        let mut cluster = CheckedCluster::with_backend();
+        let old = cluster.virtual_addresses("shop_api1");
+        let removals = vec![StackObject::Service(service(1))];
+        begin_release(&mut cluster.log, vec![create_backend(2, alias)], removals);
+        let new = cluster.virtual_addresses("shop_api2");
+        assert!(new.is_disjoint(&old));
+
+        finish_release(&mut cluster.log, ReleaseVerdict::Converged);
+        let expected = if inherits { &old | &new } else { new };
+        assert_eq!(cluster.virtual_addresses("shop_api2"), expected);
+    }
+}
+
+#[test]
+fn a_rolled_back_rename_keeps_both_virtual_addresses() {
+    let mut cluster = CheckedCluster::with_backend();
+    let old = cluster.virtual_addresses("shop_api1");
+    let effects = vec![
+        Op::RemoveService { id: service(1) },
+        create_backend(2, "backend"),
+    ];
+    begin_release(&mut cluster.log, effects, Vec::new());
+    let both = cluster.virtual_addresses("shop_api2");
+    assert!(both.len() == 2 && both.is_superset(&old));
+
+    finish_release(&mut cluster.log, rollback());
+    assert!(cluster.virtual_addresses("shop_api1").is_superset(&both));
+}
+
+#[test]
+fn inherited_addresses_are_limited_and_released_with_the_network() {
+    let mut cluster = CheckedCluster::with_backend();
+    let free = |log: &Log| log.state.network(network(2)).unwrap().free();
+    let at_first = free(&cluster.log);
+    for id in 2..=20 {
+        let removals = vec![StackObject::Service(service(id - 1))];
+        begin_release(
+            &mut cluster.log,
+            vec![create_backend(id, "backend")],
+            removals,
+        );
+        finish_release(&mut cluster.log, ReleaseVerdict::Converged);
+    }
+    assert_eq!(free(&cluster.log), at_first - 16);
+
+    accepted(update_spec(&mut cluster.log, 20, in_stack("api20", &[])));
+    assert_eq!(free(&cluster.log), at_first + 1);
 }

@@ -56,6 +56,7 @@ fn service(name: &str, virtual_address: Option<Ipv4Addr>) -> NetworkService {
         wakes: false,
         is_workload: false,
         auth_ports: Vec::new(),
+        inherited_addresses: Vec::new(),
         stack: None,
         namespace: String::new(),
     }

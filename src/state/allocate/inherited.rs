@@ -1,0 +1,94 @@
+//! Passes the virtual IPs of a service that a release removes to the one that has its DNS alias now.
+//! Clients such as nginx resolve a name only once, and would otherwise lose a renamed backend.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use swarmr_spec::NetworkId;
+
+use crate::objects::network::Holder;
+use crate::objects::service::Endpoint;
+use crate::{Service, State};
+
+/// Without a limit, a service that is renamed in every release would use up its network.
+const INHERITED_MAX: usize = 16;
+
+impl State {
+    /// Passes on the virtual IPs of those `previous` services that no longer exist.
+    pub(crate) fn inherit_addresses<'a>(
+        &mut self,
+        index: u64,
+        previous: impl IntoIterator<Item = &'a Arc<Service>>,
+    ) {
+        for old in previous {
+            if self.service(old.id).is_some() {
+                continue;
+            }
+            for (network, address) in old.endpoint.all_addresses() {
+                if let Some(offset) = self.free_offset(network, address)
+                    && let Some(mut successor) = self.successor_on(network, old).cloned()
+                {
+                    let holder = Holder::Service(successor.id);
+                    self.change_network(network, |network| network.allocate_at(offset, holder));
+                    successor
+                        .endpoint
+                        .inherited_addresses
+                        .push((network, address));
+                    self.prune_inherited_addresses(&mut successor.endpoint);
+                    self.put_service(index, successor);
+                }
+            }
+        }
+    }
+
+    fn free_offset(&self, id: NetworkId, address: Ipv4Addr) -> Option<u32> {
+        let network = self.network(id)?;
+        network
+            .subnet
+            .offset(address)
+            .filter(|offset| !network.held.contains_key(offset))
+    }
+
+    /// Returns the newest service of the same stack that has a virtual IP and one of the aliases of `old`.
+    fn successor_on<'a>(&'a self, network: NetworkId, old: &'a Service) -> Option<&'a Service> {
+        let names = aliases_on(network, old);
+        self.stack_services(old.spec.stack()?)
+            .filter(|service| service.endpoint.virtual_addresses.contains_key(&network))
+            .filter(|service| !self.runs_once(service) && !service.spec.mode.is_job())
+            .filter(|service| !aliases_on(network, service).is_disjoint(&names))
+            .max_by_key(|service| (service.meta.created_at, service.id))
+            .map(|service| &**service)
+    }
+
+    /// Releases the inherited addresses on networks where the service has no virtual IP, and the oldest
+    /// ones beyond the limit.
+    pub(super) fn prune_inherited_addresses(&mut self, endpoint: &mut Endpoint) {
+        let own = &endpoint.virtual_addresses;
+        let inherited = &mut endpoint.inherited_addresses;
+        self.release_inherited(inherited.extract_if(.., |(network, _)| !own.contains_key(network)));
+        let excess = inherited.len().saturating_sub(INHERITED_MAX);
+        self.release_inherited(inherited.drain(..excess));
+    }
+
+    pub(crate) fn release_inherited(
+        &mut self,
+        addresses: impl Iterator<Item = (NetworkId, Ipv4Addr)>,
+    ) {
+        for (id, address) in addresses {
+            self.change_network(id, |network| network.release(address));
+        }
+    }
+}
+
+fn aliases_on(network: NetworkId, service: &Service) -> BTreeSet<String> {
+    let target = network.to_string();
+    service
+        .spec
+        .networks()
+        .iter()
+        .filter(|attachment| attachment.target == target)
+        .flat_map(|attachment| &attachment.aliases)
+        .map(|alias| alias.to_ascii_lowercase())
+        .collect()
+}
