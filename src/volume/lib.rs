@@ -25,4 +25,4 @@ pub use error::{Error, Result};
 pub use group::{open_to_all, set_group};
 pub use sub_path::open_sub_path;
 pub use sync::{has_reflinks, mirror};
-pub use walk::{TreeUsage, allocated, count_entries, disk_usage, is_empty};
+pub use walk::{TreeSize, TreeUsage, allocated, disk_usage, is_empty, tree_size};

@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use serde::{Deserialize, Serialize};
+
 use crate::budget::Budget;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
@@ -126,14 +128,26 @@ pub(crate) fn data_bytes(root: &Inode, proceed: &mut dyn FnMut() -> Result<()>) 
     Ok(total)
 }
 
-/// Counts the root and all directory entries below it.
-pub fn count_entries(root: &Path) -> Result<u64> {
-    let mut count = 0;
-    walk(&Inode::root(root)?, &mut |_| {
-        count += 1;
+/// The size of a tree, which is the same for a copy on any file system.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeSize {
+    /// The root and all directory entries below it.
+    pub entries: u64,
+    /// The total length of the regular files, including holes and counting hard links once.
+    pub bytes: u64,
+}
+
+/// Measures a tree without reading its files.
+pub fn tree_size(root: &Path) -> Result<TreeSize> {
+    let mut size = TreeSize::default();
+    walk(&Inode::root(root)?, &mut |visit| {
+        size.entries += 1;
+        if visit.link_to.is_none() && visit.inode.stat.is_file() {
+            size.bytes = size.bytes.saturating_add(visit.inode.stat.len());
+        }
         Ok(())
     })?;
-    Ok(count)
+    Ok(size)
 }
 
 /// Whether the directory has no entries.

@@ -13,6 +13,7 @@ use super::mirror::Mirror;
 use super::patch::Patch;
 use super::scrub::Scrub;
 use super::wire::{Channel, Message, unexpected};
+use crate::TreeSize;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
@@ -58,9 +59,16 @@ impl Target {
         self.digest = None;
     }
 
-    /// Returns what [`count_entries`](crate::count_entries) would have after the last round.
-    pub fn entries(&self) -> u64 {
-        self.index.records.len() as u64
+    /// Returns what [`tree_size`](crate::tree_size) would have after the last round.
+    pub fn size(&self) -> TreeSize {
+        let records = &self.index.records;
+        TreeSize {
+            entries: records.len() as u64,
+            bytes: records
+                .values()
+                .filter_map(|record| record.file_size())
+                .fold(0, u64::saturating_add),
+        }
     }
 
     /// Takes the hashes of the files whose blocks `mirror` has just shared from the tree of `other`

@@ -90,13 +90,14 @@ enum ReplicaError {
     )]
     Disturbed(String),
     #[error(
-        "the replica of volume {volume} has lost {lost} of its files since it was received: fail over to \
-         another node, or restore a backup. The remaining files are in {}",
+        "the replica of volume {volume} has lost {files} of its files and {bytes} of its bytes since it was \
+         received: fail over to another node, or restore a backup. The remaining files are in {}",
         .tree.display()
     )]
     Damaged {
         volume: String,
-        lost: u64,
+        files: u64,
+        bytes: u64,
         tree: PathBuf,
     },
     #[error(transparent)]

@@ -248,22 +248,25 @@ impl Volumes {
     }
 }
 
-/// Checks that nothing has deleted files of a replica since the round that verified it.
+/// Checks that nothing has deleted or truncated files of a replica since the round that verified it.
 async fn check_complete(generation: &Generation, name: &str) -> Result<(), ReplicaError> {
     let tree = generation.trees.get(name);
-    let Some((tree, expected)) = tree.zip(generation.manifest.entries.get(name)) else {
+    let Some((tree, expected)) = tree.zip(generation.manifest.sizes.get(name)) else {
         return Ok(());
     };
     let root = tree.clone();
-    let found = blocking::run(move |_| swarmr_volume::count_entries(&root)).await?;
-    match expected.saturating_sub(found) {
-        0 => Ok(()),
-        lost => Err(ReplicaError::Damaged {
-            volume: name.to_owned(),
-            lost,
-            tree: tree.clone(),
-        }),
+    let found = blocking::run(move |_| swarmr_volume::tree_size(&root)).await?;
+    let files = expected.entries.saturating_sub(found.entries);
+    let bytes = expected.bytes.saturating_sub(found.bytes);
+    if files == 0 && bytes == 0 {
+        return Ok(());
     }
+    Err(ReplicaError::Damaged {
+        volume: name.to_owned(),
+        files,
+        bytes,
+        tree: tree.clone(),
+    })
 }
 
 async fn create_directory(path: PathBuf) -> io::Result<()> {

@@ -373,7 +373,7 @@ impl Puller {
         let receiving = blocking::run(move |waiter| {
             let mut stream = waiter.stream(stream);
             let mut bytes = 0;
-            let mut entries = BTreeMap::new();
+            let mut sizes = BTreeMap::new();
             for (name, Receiver { spare, tree, .. }) in &mut receivers {
                 let received = if emptied.contains(name) {
                     spare.keep_previous(tree, &waiter)?
@@ -381,18 +381,18 @@ impl Puller {
                     spare.receive(tree, &mut stream, &waiter)?
                 };
                 bytes += received.bytes;
-                entries.insert(name.clone(), received.entries);
+                sizes.insert(name.clone(), received.size);
             }
-            Ok((receivers, bytes, entries))
+            Ok((receivers, bytes, sizes))
         });
-        let (mut receivers, bytes_sent, entries) = receiving.await?;
+        let (mut receivers, bytes_sent, sizes) = receiving.await?;
 
         let manifest = Manifest {
             snapshot_at: offered.taken_at,
             epoch: replication.epoch,
             oldest_valid_epoch: replication.oldest_valid_epoch,
             volumes: offered.volumes,
-            entries,
+            sizes,
             promoted_for: None,
         };
         let commit = move |store: &Store| {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use swarmr_volume::sync::{Mirror, Target};
-use swarmr_volume::{Error, Result};
+use swarmr_volume::{Error, Result, TreeSize};
 
 use super::SCRUB_PERIOD;
 use super::store::SpareTree;
@@ -35,8 +35,8 @@ pub(super) struct Spare {
 pub(super) struct Received {
     /// The file content that arrived.
     pub(super) bytes: u64,
-    /// The size of the whole tree, by [`swarmr_volume::count_entries`].
-    pub(super) entries: u64,
+    /// The size of the whole tree.
+    pub(super) size: TreeSize,
 }
 
 impl Default for Spare {
@@ -84,7 +84,7 @@ impl Spare {
         let summary = target.receive(&tree.path, stream, &mut |_| guard.check())?;
         Ok(Received {
             bytes: summary.bytes,
-            entries: target.entries(),
+            size: target.size(),
         })
     }
 
@@ -98,7 +98,7 @@ impl Spare {
         rustix::fs::syncfs(root).map_err(|error| Error::Stream(error.into()))?;
         Ok(Received {
             bytes: 0,
-            entries: swarmr_volume::count_entries(&tree.path)?,
+            size: swarmr_volume::tree_size(&tree.path)?,
         })
     }
 

@@ -23,6 +23,7 @@ use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::replica::ReplicatedVolume;
 use swarmr_spec::Timestamp;
 use swarmr_state::objects::protection::AssignedReplication;
+use swarmr_volume::TreeSize;
 
 use crate::volumes::trash::sync_parent;
 
@@ -41,9 +42,9 @@ pub(super) struct Manifest {
     pub(super) epoch: u64,
     pub(super) oldest_valid_epoch: u64,
     pub(super) volumes: BTreeMap<String, ReplicatedVolume>,
-    /// The number of entries in each volume's tree, which a promotion checks.
+    /// The size of each volume's tree, which a promotion checks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) entries: BTreeMap<String, u64>,
+    pub(super) sizes: BTreeMap<String, TreeSize>,
     /// The log index of the failover for which this generation was chosen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) promoted_for: Option<u64>,

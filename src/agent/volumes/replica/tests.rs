@@ -33,7 +33,7 @@ fn manifest(snapshot_at: i64) -> Manifest {
         epoch: EPOCH,
         oldest_valid_epoch: EPOCH,
         volumes: GROUP.map(|name| (name.to_owned(), volume.clone())).into(),
-        entries: BTreeMap::new(),
+        sizes: BTreeMap::new(),
         promoted_for: None,
     }
 }
@@ -398,11 +398,15 @@ async fn no_task_starts_on_a_volume_that_cannot_be_promoted() {
 }
 
 #[tokio::test]
-async fn a_replica_that_has_lost_a_file_is_not_promoted() {
+async fn a_replica_that_has_lost_data_is_not_promoted() {
     let [node] = nodes();
     let store = node.store().await;
+    let size = swarmr_volume::TreeSize {
+        entries: 2,
+        bytes: 1,
+    };
     let counted = Manifest {
-        entries: GROUP.map(|name| (name.to_owned(), 2)).into(),
+        sizes: GROUP.map(|name| (name.to_owned(), size)).into(),
         ..manifest(1)
     };
     add(&store, &counted, None);
@@ -412,6 +416,14 @@ async fn a_replica_that_has_lost_a_file_is_not_promoted() {
     let reason = check_mounts(&node).await.unwrap_err();
     assert!(reason.contains("logs has lost 1 of its files"), "{reason}");
     assert_eq!(node.volume("data").await, None);
+
+    fs::write(&file, "").unwrap();
+    node.maintain(&failover(&node, 1)).await;
+    let reason = check_mounts(&node).await.unwrap_err();
+    assert!(
+        reason.contains("0 of its files and 1 of its bytes"),
+        "{reason}"
+    );
 
     fs::write(&file, "1").unwrap();
     node.maintain(&failover(&node, 1)).await;
@@ -563,15 +575,20 @@ async fn an_emptied_volume_keeps_its_replica_while_the_others_are_updated() {
 }
 
 #[tokio::test]
-async fn a_round_records_the_entries_that_a_promotion_counts() {
+async fn a_round_records_the_size_that_a_promotion_checks() {
     let mut pair = Pair::start().await;
     fs::create_dir(pair.data.join("directory")).unwrap();
     fs::hard_link(pair.data.join("file"), pair.data.join("directory/link")).unwrap();
-    pair.sync().await.unwrap();
-    let generation = pair.holder.store().await.generations().unwrap().remove(0);
-    assert_eq!(generation.manifest.entries["data"], 5);
-    let counted = swarmr_volume::count_entries(&generation.trees["data"]);
-    assert_eq!(counted.unwrap(), 5);
+    for content in ["first", "it has grown", "cut", "cut"] {
+        fs::write(pair.data.join("file"), content).unwrap();
+        pair.sync().await.unwrap();
+        let generation = pair.holder.store().await.generations().unwrap().remove(0);
+        let size = generation.manifest.sizes["data"];
+        assert_eq!(size.entries, 5);
+        for tree in [&pair.data, &generation.trees["data"]] {
+            assert_eq!(swarmr_volume::tree_size(tree).unwrap(), size);
+        }
+    }
 }
 
 #[tokio::test]
