@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,19 +12,21 @@ use testhosts::{LocalNode, Output, eventually};
 
 use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
 
+fn in_project(node: &LocalNode, folder: &Path, line: &str) -> Result<Output> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
+    command
+        .current_dir(folder)
+        .arg("--socket")
+        .arg(node.socket());
+    Output::of(command.args(line.split(' ')))
+}
+
 #[test]
 fn short_names_stay_in_their_environment() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let folder = tempfile::tempdir()?;
-    let swarmr = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
-        command
-            .current_dir(folder.path())
-            .arg("--socket")
-            .arg(node.socket());
-        Output::of(command.args(line.split(' ')))
-    };
+    let swarmr = |line: &str| in_project(node, folder.path(), line);
     fs::write(folder.path().join("compose.staging.yaml"), "services: {}")?;
     for (stack, image) in [
         ("shop-staging", "web:1"),
@@ -70,14 +73,7 @@ fn short_names_stay_in_their_environment() -> Result<()> {
 fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;
-    let swarmr = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
-        command
-            .current_dir(folder.path())
-            .arg("--socket")
-            .arg(local[0].socket());
-        Output::of(command.args(line.split(' ')))
-    };
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
     let web = json!({
         "image": "web:1", "secrets": ["key"], "volumes": ["data:/data"], "environment": ["SHOP_TOKEN"],
         "deploy": {"update_config": {"monitor": "100ms"}},
@@ -123,14 +119,7 @@ fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
 fn a_volume_or_a_password_is_not_left_by_accident() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;
-    let swarmr = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
-        command
-            .current_dir(folder.path())
-            .arg("--socket")
-            .arg(local[0].socket());
-        Output::of(command.args(line.split(' ')))
-    };
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
     let deploy = |volume: &str, variables: &str| {
         let web = json!({
             "image": "web:1", "volumes": [format!("{volume}:/data")],
@@ -167,14 +156,7 @@ fn a_volume_or_a_password_is_not_left_by_accident() -> Result<()> {
 fn rotation_runs_a_skipped_migration_and_is_undone_if_that_fails() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;
-    let swarmr = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
-        command
-            .current_dir(folder.path())
-            .arg("--socket")
-            .arg(local[0].socket());
-        Output::of(command.args(line.split(' ')))
-    };
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
     let deploy = |migration: &str| {
         let quick = json!({"update_config": {"monitor": "100ms"}});
         let service = |image: &str| json!({"image": image, "secrets": ["key"], "deploy": quick});
@@ -284,4 +266,42 @@ fn one_off_job_gets_no_traffic_and_ends_with_its_connection() -> Result<()> {
     node.kill()?;
     node.start()?;
     wait_for_removal(node)
+}
+
+#[test]
+fn a_rollback_does_not_keep_generated_files_unasked() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
+    for version in 1..=2 {
+        let service = |image: &str| {
+            json!({
+                "image": format!("{image}:{version}"), "volumes": ["static:/static", format!("{image}:/cache")],
+                "deploy": {"update_config": {"monitor": "100ms"}},
+            })
+        };
+        let mut web = service("web");
+        web["depends_on"] = json!({"assets": {"condition": "service_completed_successfully"}});
+        let file = json!({
+            "name": "shop", "services": {"web": web, "assets": service("once")},
+            "volumes": {"static": {}, "web": {}, "once": {}},
+        });
+        fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+        swarmr("deploy --resolve-image never")?.ok()?;
+    }
+    let refused = swarmr("rollback")?;
+    assert!(
+        refused.code == Some(5) && refused.stderr.contains("files: shop_static\n"),
+        "{refused}"
+    );
+    let kept = swarmr("rollback --to 1")?;
+    assert!(
+        kept.succeeded() && kept.stderr.contains("volume shop_static keeps"),
+        "{kept}"
+    );
+    swarmr("rollback --to 2")?.ok()?;
+    swarmr("rollback --run-migrations")?.ok()?;
+    let images = swarmr("service ps --format {{.Image}} shop_assets")?.ok()?;
+    assert_eq!(images.lines().next(), Some("once:1"));
+    Ok(())
 }

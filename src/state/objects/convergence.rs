@@ -272,12 +272,7 @@ impl<'a> Assessor<'a> {
             .to_owned();
         let exited = self.last_exit(since);
         if let Some(task) = exited {
-            detail = format!("{detail}: {}", exit_reason(task));
-            if task.status.state == TaskState::Complete && !is_server(&self.service.spec) {
-                detail.push_str(
-                    "; if it is meant to exit and run again, set deploy.restart_policy.delay",
-                );
-            }
+            detail = format!("{detail}: {}", self.explain_exit(task));
         }
         let overdue = || {
             let new = self
@@ -289,6 +284,18 @@ impl<'a> Assessor<'a> {
             Phase::Failed(ReleaseFailureKind::Update),
             &detail,
             exited.or_else(overdue),
+        )
+    }
+
+    /// Returns why a task has ended, and how to declare an exit with 0 as intended.
+    fn explain_exit(&self, task: &Task) -> String {
+        let reason = exit_reason(task);
+        if task.status.state != TaskState::Complete || is_server(&self.service.spec) {
+            return reason;
+        }
+        format!(
+            "{reason}; if it is meant to run once, set restart: \"no\"; if it is meant to exit and run \
+             again, set deploy.restart_policy.delay"
         )
     }
 
@@ -453,7 +460,9 @@ impl<'a> Assessor<'a> {
         if task.restarts.streak >= CRASH_LOOP_EXITS || crashes_slowly || self.keeps_completing(task)
         {
             let exited = self.last_exit(Timestamp::default());
-            let reason = exited.map(exit_reason).or_else(|| wait_reason(task));
+            let reason = exited
+                .map(|exited| self.explain_exit(exited))
+                .or_else(|| wait_reason(task));
             let detail = format!("a task keeps failing: {}", reason.unwrap_or_default());
             // A task is created as soon as its predecessor has exited.
             return self.result(Phase::CrashLooping(task.meta.created_at), &detail, exited);

@@ -68,7 +68,7 @@ struct RollbackFlags {
 }
 
 pub(super) async fn run(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
-    roll_back(context, &args.stack, &args.flags, OlderSecrets::Warn).await
+    roll_back(context, &args.stack, &args.flags, OnMismatch::Warn).await
 }
 
 pub(crate) async fn run_in_project(
@@ -78,21 +78,21 @@ pub(crate) async fn run_in_project(
     let flags = &args.flags;
     let Some(name) = &args.service else {
         let stack = short_names::stack(context, &args.project).await?;
-        let secrets = if flags.to.is_some() || flags.dry_run {
-            OlderSecrets::Warn
+        let on_mismatch = if flags.to.is_some() || flags.dry_run {
+            OnMismatch::Warn
         } else {
-            OlderSecrets::Refuse
+            OnMismatch::Refuse
         };
-        return roll_back(context, &stack, flags, secrets).await;
+        return roll_back(context, &stack, flags, on_mismatch).await;
     };
     let name = short_names::service(context, &args.project, name).await?;
     let progress = ProgressFlags::new(flags.detach, flags.quiet, flags.timeout);
     service::roll_back_to_previous(context, name, progress).await
 }
 
-/// What a rollback does if it returns to the earlier value of a secret, which may have been revoked.
+/// What a rollback does if the earlier release may not work with today's secrets or generated files.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum OlderSecrets {
+enum OnMismatch {
     Warn,
     Refuse,
 }
@@ -171,7 +171,7 @@ async fn roll_back(
     context: &Context,
     stack: &str,
     args: &RollbackFlags,
-    secrets: OlderSecrets,
+    on_mismatch: OnMismatch,
 ) -> Result<(), Failure> {
     let mode = if args.dry_run {
         DeployMode::DryRun
@@ -202,16 +202,28 @@ async fn roll_back(
             let Some(to) = plan.preview.rollback_to else {
                 return Ok(plan);
             };
+            let mut refusals = Vec::new();
             let older = older_secrets(context, stack, to).await?.join(", ");
             if !older.is_empty() {
                 let message = format!("release {to} has other values for these secrets: {older}");
-                if secrets == OlderSecrets::Refuse {
-                    return Err(Failure::new(Exit::Denied, message).next(format!(
-                        "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
-                         the earlier code, and deploy it with today's secrets."
-)));
-                }
-                plan.preview.warnings.push(message);
+                plan.preview.warnings.push(message.clone());
+                refusals.push(Failure::new(Exit::Denied, message).next(format!(
+                    "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
+                     the earlier code, and deploy it with today's secrets."
+                )));
+            }
+            let volumes = plan.preview.newer_volumes.join(", ");
+            if !volumes.is_empty() {
+                let message = format!(
+                    "a rollback runs no migration, so these volumes would keep newer files: {volumes}"
+                );
+                refusals.push(Failure::new(Exit::Denied, message).next(format!(
+                    "Nothing was changed. For a database or uploads, add --to {to}. For generated \
+                     files, add --run-migrations, which runs all migrations of release {to}."
+                )));
+            }
+            if on_mismatch == OnMismatch::Refuse {
+                Failure::join(refusals)?;
             }
             Ok(plan)
         };

@@ -13,6 +13,27 @@ impl Planner<'_> {
         specs().any(|spec| runs_once(spec, specs()) && !self.is_current_migration(spec))
     }
 
+    /// Lists the volumes that a skipped migration shares with servers. Nothing shows whether they hold a
+    /// database, which must stay as it is, or generated files, which must match the code.
+    pub(super) fn note_newer_volumes(&mut self, migration: &ServiceSpec, specs: &[ServiceSpec]) {
+        for mount in migration.named_volumes().filter(|mount| !mount.read_only) {
+            let is_shared = specs.iter().any(|spec| {
+                spec.named_volumes()
+                    .any(|other| other.source == mount.source)
+                    && !runs_once(spec, specs.iter())
+            });
+            let volumes = &mut self.preview.newer_volumes;
+            if is_shared && !volumes.contains(&mount.source) {
+                volumes.push(mount.source.clone());
+                self.preview.warnings.push(format!(
+                    "volume {} keeps what a newer release of service {} wrote to it; --run-migrations \
+                     generates its files again",
+                    mount.source, migration.name
+                ));
+            }
+        }
+    }
+
     /// Returns whether a migration is newer than the one that ran last, or is that one and has succeeded.
     pub(super) fn is_current_migration(&self, spec: &ServiceSpec) -> bool {
         let Some(history) = self.state.stack_history(self.stack) else {

@@ -58,6 +58,7 @@ impl Planner<'_> {
             };
             if starts_tasks? && is_migration {
                 let what = if self.skips_migrations {
+                    self.note_newer_volumes(spec, specs);
                     "does not run in a rollback"
                 } else {
                     "will run once"
