@@ -253,6 +253,28 @@ fn the_volumes_of_a_task_fail_over_together_and_the_returning_node_keeps_its_wri
 }
 
 #[test]
+fn a_failover_to_a_truncated_replica_fails_and_can_be_undone() {
+    Pair::run(|pair| {
+        pair.create_database(&format!("--volume-replicate rows:{ON_REQUEST}"))?;
+        pair.sync("rows")?;
+        pair.sh(&format!(
+            "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
+        ))?;
+        let error = pair.fails(
+            "swarmr volume failover --yes --force --wait-timeout 60s rows",
+            1,
+        )?;
+        ensure!(error.contains("swarmr volume bind"), "{error}");
+        let status = pair.manager().sh("swarmr status")?;
+        ensure!(status.stdout.contains("4 of its bytes"), "{status}");
+
+        pair.sh("swarmr volume bind rows h2")?;
+        pair.wait_for_task("db", pair.worker())?;
+        check_rows(pair.worker(), "rows", &["first"])
+    });
+}
+
+#[test]
 fn an_emptied_or_recreated_source_is_not_replicated() {
     Pair::run(|pair| {
         let worker = pair.worker();

@@ -25,6 +25,7 @@ use swarmr_runtime::RuntimeError;
 use swarmr_spec::Timestamp;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::protection::{AssignedProtection, AssignedReplication};
+use swarmr_state::objects::task::UNUSABLE_REPLICA;
 use swarmr_state::objects::volume::AssignedVolume;
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
 use tokio::task::spawn_blocking;
@@ -49,6 +50,9 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const RETENTION_PAUSE: Duration = Duration::from_millis(10);
 /// The time in which the scrub reads each file of a replica once.
 const SCRUB_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
+
+const OTHER_COPIES: &str = "return to the previous node with `swarmr volume bind`, fail over to another \
+    replica, or restore a backup";
 
 /// Why the holder of a replica cannot update, promote or retire it.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +80,7 @@ enum ReplicaError {
     #[error("the engine's directory of volumes is unknown; check that the engine is running")]
     NoDirectory,
     #[error(
-        "this node does not have the snapshot of {0}: fail over to another node, or restore a backup"
+        "{UNUSABLE_REPLICA}, because this node does not have the snapshot of {0}: {OTHER_COPIES}"
     )]
     NoGeneration(Timestamp),
     #[error(
@@ -90,8 +94,8 @@ enum ReplicaError {
     )]
     Disturbed(String),
     #[error(
-        "the replica of volume {volume} has lost {files} of its files and {bytes} of its bytes since it was \
-         received: fail over to another node, or restore a backup. The remaining files are in {}",
+        "{UNUSABLE_REPLICA}, because {volume} has lost {files} of its files and {bytes} of its bytes since \
+         it was received: {OTHER_COPIES}. The remaining files are in {}",
         .tree.display()
     )]
     Damaged {

@@ -4,6 +4,7 @@ use clap::Args;
 use swarmr_api_types::Task;
 use swarmr_api_types::format::age;
 use swarmr_api_types::protection::{FailoverPlan, RequestOutcome};
+use swarmr_api_types::task_detail::UNUSABLE_REPLICA;
 use swarmr_client::api;
 use swarmr_spec::{Nanos, NodeId};
 
@@ -119,11 +120,11 @@ pub(super) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     }
     let hint = format!("\"swarmr volume inspect {name}\" and \"swarmr status\" show its progress.");
     let wait = Wait::new("the failover", hint, &args.wait.progress());
-    for service in &plan.services {
-        wait_for_service(context, service, before.node_id, &wait).await?;
-    }
     for volume in &plan.volumes {
         wait_for_promotion(context, volume, &plan, &wait).await?;
+    }
+    for service in &plan.services {
+        wait_for_service(context, service, before.node_id, &wait).await?;
     }
     Ok(())
 }
@@ -172,6 +173,22 @@ async fn wait_for_service(
     progress::wait(context, name, operation, &wait.remaining()).await
 }
 
+/// Returns why a task has not started on the new node, if that has reported a reason.
+async fn new_task_error(context: &Context, plan: &FailoverPlan) -> Result<Option<String>, Failure> {
+    for service in &plan.services {
+        let filters = [("service".to_owned(), service.clone())];
+        for task in context.call(api::tasks::list().filters(&filters)).await? {
+            if task.node_id == Some(plan.to_id)
+                && matches!(word(&task.desired_state).as_str(), "ready" | "running")
+                && !task.status.err.is_empty()
+            {
+                return Ok(Some(task.status.err));
+            }
+        }
+    }
+    Ok(None)
+}
+
 /// Waits until the node has made its replica the volume, which it also does if no task runs.
 async fn wait_for_promotion(
     context: &Context,
@@ -183,13 +200,17 @@ async fn wait_for_promotion(
     let poll = async || {
         let volume = context.call(api::volumes::inspect(name)).await?;
         let is_pending = volume.last_failover.as_ref().is_some_and(|it| it.pending);
-        Ok(if is_pending {
-            waiting(name, &reason)
-        } else {
-            Step::Done(volume)
+        if !is_pending {
+            return Ok(Step::Done(Ok(volume)));
+        }
+        Ok(match new_task_error(context, plan).await? {
+            Some(error) if error.contains(UNUSABLE_REPLICA) => {
+                Step::Done(Err(Failure::error(error)))
+            }
+            error => waiting(name, error.as_ref().unwrap_or(&reason)),
         })
     };
-    let volume = wait.until(poll).await?;
+    let volume = wait.until(poll).await??;
     if volume.node_id == Some(plan.to_id) && !volume.is_lost() {
         return Ok(());
     }
