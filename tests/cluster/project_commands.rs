@@ -305,3 +305,25 @@ fn a_rollback_does_not_keep_generated_files_unasked() -> Result<()> {
     assert_eq!(images.lines().next(), Some("once:1"));
     Ok(())
 }
+
+#[test]
+fn a_deployment_names_the_one_shot_services_that_it_does_not_await() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let file = json!({"name": "shop", "services": {
+        "seed": {"image": "once:1", "restart": "no"},
+        "job": {"image": "once:1", "restart": "no", "deploy": {"mode": "replicated-job"}},
+    }});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    let output = in_project(&local[0], folder.path(), "deploy --resolve-image never")?;
+    let is_named = |name: &str| {
+        output
+            .stderr
+            .contains(&format!("only for service shop_{name}"))
+    };
+    assert!(
+        output.succeeded() && is_named("seed") && !is_named("job"),
+        "{output}"
+    );
+    Ok(())
+}

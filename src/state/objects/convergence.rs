@@ -294,8 +294,8 @@ impl<'a> Assessor<'a> {
             return reason;
         }
         format!(
-            "{reason}; if it is meant to run once, set restart: \"no\"; if it is meant to exit and run \
-             again, set deploy.restart_policy.delay"
+            "{reason}; if it is meant to run once, set deploy.mode: replicated-job; if it is meant to \
+             exit and run again, set deploy.restart_policy.delay"
         )
     }
 

@@ -55,8 +55,10 @@ impl Planner<'_> {
                         .unwrap_or_else(|| ServiceId::from_bits(self.api.control.fresh_id()));
                     self.create_service(id, spec, login).map(|()| true)
                 }
-            };
-            if starts_tasks? && is_migration {
+            }?;
+            if starts_tasks && !is_migration {
+                self.note_unawaited(spec);
+            } else if starts_tasks {
                 let what = if self.skips_migrations {
                     self.note_newer_volumes(spec, specs);
                     "does not run in a rollback"
