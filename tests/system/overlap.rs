@@ -156,12 +156,36 @@ impl Run {
         if !self.is_calm() {
             self.settle()?;
         }
+        self.wait_for_restarts()?;
         if self.releases(STACKS[0])?.is_empty() {
             self.deploy_good(STACKS[0])?;
         }
         Ok(Random::new(
             self.overlap.works.len() as u64 + 100 * u64::from(self.last_row),
         ))
+    }
+
+    /// A task that an earlier fault has killed returns only after its restart delay.
+    fn wait_for_restarts(&self) -> Result<()> {
+        let api = self.cluster.hosts[0].swarmr_api()?;
+        for stack in STACKS {
+            let releases = self.releases(stack)?;
+            if releases
+                .iter()
+                .all(|release| release.status != ReleaseStatus::Succeeded)
+            {
+                continue;
+            }
+            for service in ["web", "worker"].map(|name| format!("{stack}_{name}")) {
+                eventually(&format!("{service} runs"), WAIT_LIMIT, || {
+                    let count = running(&api, &service)?.len();
+                    ensure!(count == 1, "it has {count} tasks");
+                    Ok(())
+                })
+                .context(Violation::NotConverged)?;
+            }
+        }
+        Ok(())
     }
 
     /// Short delays, which end during the build or the plan, are as likely as long ones.
