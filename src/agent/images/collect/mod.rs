@@ -6,6 +6,7 @@ mod user_pulls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join;
@@ -39,6 +40,8 @@ pub(crate) struct ImageCollector {
     own_pulls: OwnPulls,
     /// Held during a collection.
     collecting: Mutex<()>,
+    /// Whether automatic collection was turned off when a manager was last asked.
+    is_off: AtomicBool,
 }
 
 /// What a collection has removed.
@@ -70,6 +73,7 @@ impl ImageCollector {
             clock,
             own_pulls: OwnPulls::default(),
             collecting: Mutex::default(),
+            is_off: AtomicBool::new(false),
         }
     }
 
@@ -78,7 +82,8 @@ impl ImageCollector {
         let collecting = async {
             loop {
                 tick::sleep(CHECK_INTERVAL).await;
-                if !self.free_space(0).await {
+                // Whoever turns collection on for a full disk should not wait for the pause.
+                if !self.free_space(0).await && !self.is_off.load(Ordering::Relaxed) {
                     sleep(DELAY_AFTER_FAILURE).await;
                 }
             }
@@ -314,6 +319,8 @@ impl ImageCollector {
             return Ok(Some(Vec::new()));
         }
         let needed = peers.needed_images().await.ok_or(CollectError::NoManager)?;
+        self.is_off
+            .store(needed.is_collection_off, Ordering::Relaxed);
         if is_automatic && needed.is_collection_off {
             return Ok(None);
         }
