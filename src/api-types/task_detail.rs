@@ -8,7 +8,7 @@ use swarmr_spec::nullable::is_default;
 use swarmr_state::State;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, TaskState};
 
-pub use swarmr_state::objects::task::{AWAITING_PORT, UNUSABLE_REPLICA};
+pub use swarmr_state::objects::task::{AWAITING_PORT, PULL_FAILED, UNUSABLE_REPLICA};
 
 /// The detail of a log line that names its container, with `all-containers=true`.
 pub const CONTAINER_DETAIL: &str = swarmr_spec::container::LABEL_CONTAINER;

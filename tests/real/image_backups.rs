@@ -7,6 +7,7 @@ use testhosts::{
 };
 
 use super::disaster::{SECRET_KEY, Storage, write_credentials};
+use super::entry_point::write_script;
 use super::timed::losses::nodes_ready;
 use super::{WAIT_LIMIT, cluster_with_one_manager, init, join_as};
 
@@ -49,6 +50,10 @@ fn create_directory_destination(host: &Host) -> Result<()> {
 /// Stops the web server, and removes its image from the engine.
 fn lose_image(host: &Host, image: &str) -> Result<()> {
     sh(host, "swarmr service scale shop_web=0")?;
+    remove_image(host, image)
+}
+
+fn remove_image(host: &Host, image: &str) -> Result<()> {
     eventually("the image is removed", WAIT_LIMIT, || {
         host.docker(&["container", "prune", "--force"])?.ok()?;
         host.docker(&["rmi", "--force", image])?.ok().map(drop)
@@ -83,6 +88,42 @@ fn a_lost_build_returns_from_its_backup() -> Result<()> {
         lose_image(host, &image)?;
         sh(host, "swarmr service scale --detach shop_web=1")?;
         wait_for_version(host, "one")
+    };
+    hosts.explain(steps())
+}
+
+#[test]
+fn extended_a_restore_waits_for_the_image_of_its_migration() -> Result<()> {
+    let hosts = cluster_with_one_manager(1)?;
+    let host = &hosts[0];
+    let compose = json!({"volumes": {"rows": {}}, "services": {
+        "migrate": {"build": "web", "image": "localhost/shop", "command": ["busybox", "true"]},
+        "web": {
+            "image": IMAGE_TOOLS, "command": ["sh", "-c", "echo one >/data/row; sleep 9999"],
+            "volumes": ["rows:/data"], "stop_grace_period": "0s",
+            "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
+        },
+    }});
+    let steps = || {
+        deploy(host, &compose, "one")?;
+        create_directory_destination(host)?;
+        sh(
+            host,
+            &format!("swarmr update --backup to=offsite; {BACK_UP}"),
+        )?;
+        let restic = sh(host, "command -v restic")?;
+        let slow_download = format!("case \"$*\" in *dump*) sleep 20;; esac; exec {restic} \"$@\"");
+        write_script(&host.folder().join("bin/restic"), &slow_download)?;
+        let image = host
+            .docker(&["inspect", "--format", "{{.Id}}", "localhost/shop"])?
+            .ok()?;
+        remove_image(host, &image)?;
+        let output = host.sh("swarmr volume restore shop_rows --from offsite --stop --force")?;
+        ensure!(
+            output.succeeded() && output.stderr.contains("shop_migrate has no image yet"),
+            "{output}"
+        );
+        Ok(())
     };
     hosts.explain(steps())
 }

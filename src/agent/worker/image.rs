@@ -5,7 +5,7 @@ use swarmr_runtime::RuntimeError;
 use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::image::familiar;
 use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
-use swarmr_state::objects::task::TaskState;
+use swarmr_state::objects::task::{PULL_FAILED, TaskState};
 use tokio::sync::watch;
 
 use super::{Shared, Worker};
@@ -114,9 +114,9 @@ pub(super) fn pull_error(reference: &str, cause: &RuntimeError) -> String {
     let name = familiar(reference);
     let cause = cause.to_string();
     if cause.contains(&name) {
-        format!("cannot pull image: {cause}")
+        format!("{PULL_FAILED}: {cause}")
     } else {
-        format!("cannot pull image {name}: {cause}")
+        format!("{PULL_FAILED} {name}: {cause}")
     }
 }
 

@@ -100,6 +100,8 @@ pub enum Displaced {
 pub const EVICTED: &str = "evicted: ";
 /// How the error of a task begins that is starting and has a closed port.
 pub const AWAITING_PORT: &str = "waiting for the application to listen on its";
+/// How the error of a task begins whose image could not be obtained.
+pub const PULL_FAILED: &str = "cannot pull image";
 /// Part of the error of a task that waits for a failover which cannot finish.
 pub const UNUSABLE_REPLICA: &str = "the replica is unusable";
 /// The status message of a task that has all that it needs in order to start.

@@ -1,7 +1,10 @@
 //! After a restore: waits for the services that need the data, and repeats the migrations that it lacks.
 
+use std::time::{Duration, Instant};
+
 use clap::Args;
 use serde_json::json;
+use swarmr_api_types::task_detail::PULL_FAILED;
 use swarmr_api_types::volume::{Volume, VolumeList};
 use swarmr_api_types::{Service, Task};
 use swarmr_client::api;
@@ -15,9 +18,11 @@ use crate::commands::service::action;
 use crate::commands::stack::log_tail::failed_task_log;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::output::word;
 use crate::progress::{self, Operation, ProgressFlags};
 
 const START_TIMEOUT: Nanos = Nanos::from_secs(600);
+const IMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(super) struct ResumeFlags {
@@ -295,19 +300,13 @@ async fn follow(
     mut steps: Vec<Step<'_>>,
     flags: &ResumeFlags,
 ) -> Result<(), Failure> {
-    let flags = ProgressFlags::new(None, false, flags.wait_timeout);
     while !steps.is_empty() {
         let unblocked = steps
             .iter()
             .position(|(_, service)| !steps.iter().any(|(_, other)| depends_on(service, other)));
         let index = unblocked.unwrap_or(0);
         let (role, service) = steps[index];
-        let result = match role {
-            Role::Migration => migrate(context, restored, service, &flags).await,
-            _ if service.spec.mode.is_job() => Ok(()),
-            _ => wait(context, service, &flags).await,
-        };
-        if let Err(mut failure) = result {
+        if let Err(mut failure) = run_step(context, restored, role, service, flags).await {
             if !matches!(failure.exit, Exit::Interrupted | Exit::TimedOut)
                 && let Some(log) = failed_task_log(context, &service.id.to_string()).await
             {
@@ -320,6 +319,53 @@ async fn follow(
         steps.remove(index);
     }
     Ok(())
+}
+
+/// Repeats the step while the service lacks its image, because the cluster may still be restoring that.
+async fn run_step(
+    context: &Context,
+    restored: &Restored,
+    role: Role,
+    service: &Service,
+    flags: &ResumeFlags,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + flags.wait_timeout.unwrap_or(START_TIMEOUT).to_std();
+    let flags = ProgressFlags::new(None, false, flags.wait_timeout);
+    loop {
+        let result = match role {
+            Role::Migration => migrate(context, restored, service, &flags).await,
+            _ if service.spec.mode.is_job() => Ok(()),
+            _ => wait(context, service, &flags).await,
+        };
+        let Err(failure) = result else {
+            return Ok(());
+        };
+        let may_retry = restored.backup.is_some()
+            && !matches!(failure.exit, Exit::Interrupted | Exit::TimedOut)
+            && Instant::now() + IMAGE_RETRY_DELAY < deadline;
+        if !may_retry || !lacks_image(context, service).await? {
+            return Err(failure);
+        }
+        context.say(&format!(
+            "{} has no image yet. A built one may still be on its way from the backup.",
+            service.spec.name
+        ));
+        tokio::select! {
+            () = tokio::time::sleep(IMAGE_RETRY_DELAY) => {}
+            _ = tokio::signal::ctrl_c() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+        }
+    }
+}
+
+/// Returns whether the service's last failure was that of a pull.
+async fn lacks_image(context: &Context, service: &Service) -> Result<bool, Failure> {
+    let filters = [("service".to_owned(), service.id.to_string())];
+    let tasks = context.call(api::tasks::list().filters(&filters)).await?;
+    Ok(tasks
+        .iter()
+        .filter(|task| matches!(word(&task.status.state).as_str(), "rejected" | "failed"))
+        .max_by_key(|task| task.meta.created_at)
+        .is_some_and(|task| task.status.err.contains(PULL_FAILED)))
 }
 
 async fn wait(context: &Context, service: &Service, flags: &ProgressFlags) -> Result<(), Failure> {
