@@ -4,10 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use testhosts::{Local, LocalNode};
+use testhosts::{Local, LocalNode, eventually};
 
 use super::{ENTER, activate, fill, inspect, run};
 use crate::page::browser::Browser;
+use crate::real::WAIT_LIMIT;
 
 const COMPOSE: &str = "\
 include: [parts/db.yaml]
@@ -71,6 +72,11 @@ fn rolls_back(browser: &Browser, base: &str) -> Result<()> {
 
 /// The secret and the env file stay as the rollback left them, although a newer secret exists.
 fn redeploys(browser: &Browser, node: &LocalNode) -> Result<()> {
+    eventually("the rollback succeeds", WAIT_LIMIT, || {
+        let release = node.api().get("/swarmr/v1/stacks/shop/releases/3")?;
+        ensure!(release["Status"] == "succeeded", "{release}");
+        Ok(())
+    })?;
     activate(browser, "Redeploy")?;
     browser.wait_for_text("Redeploy stack shop")?;
     let shown = browser.run("return document.getElementById('file').value")?;
