@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use socket2::{SockRef, TcpKeepalive};
 use testhosts::{Host, Hosts, eventually};
 
 use super::losses::nodes_ready;
@@ -40,6 +41,9 @@ fn request(address: Ipv4Addr) -> Result<(), Failure> {
     let exchange = || -> io::Result<()> {
         let target = SocketAddr::from((address, 80));
         let mut stream = TcpStream::connect_timeout(&target, CONNECT_DEADLINE)?;
+        // A client that only waits for its response sends nothing that the new holder could reset.
+        let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(1));
+        SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
         stream.set_read_timeout(Some(RESPONSE_DEADLINE))?;
         stream.write_all(b"GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n")?;
         let mut response = String::new();
