@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::build::{self, BuilderScope};
 use swarmr_spec::service::Platform;
-use swarmr_spec::{NodeId, ServiceId, ServiceSpec, image};
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp, image};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Feature, Node, State};
@@ -75,6 +75,8 @@ pub struct ImageUse {
     /// Whether a task may be waiting for the image's backup. The leader looks for an image whenever
     /// its use changes.
     is_awaited: bool,
+    /// A task that is not restarted, such as a migration's, can come and go between two of those looks.
+    last_rejection: Option<Timestamp>,
     namespaces: BTreeSet<String>,
 }
 
@@ -139,6 +141,12 @@ impl ImageUse {
             let mut tasks = state.tasks_of(service);
             self.is_awaited |=
                 tasks.any(|it| it.is_wanted() && it.status.state < TaskState::Running);
+            self.last_rejection = state
+                .tasks_of(service)
+                .filter(|task| task.status.state == TaskState::Rejected)
+                .map(|task| task.meta.created_at)
+                .chain(self.last_rejection)
+                .max();
         }
         for volume in state.slot_volumes(service, spec).iter().flatten() {
             if let Some(protection) = state.protection(&volume.name) {
