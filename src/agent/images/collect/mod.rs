@@ -82,7 +82,7 @@ impl ImageCollector {
         let collecting = async {
             loop {
                 tick::sleep(CHECK_INTERVAL).await;
-                // Whoever turns collection on for a full disk should not wait for the pause.
+                // No backoff while collection is off, so that it starts soon after it is turned on.
                 if !self.free_space(0).await && !self.is_off.load(Ordering::Relaxed) {
                     sleep(DELAY_AFTER_FAILURE).await;
                 }
