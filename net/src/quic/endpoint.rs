@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -300,7 +300,7 @@ impl Endpoint {
 
     /// Closes all connections. Handlers have until `deadline` to finish and are then dropped.
     /// Within the same deadline, waits for peers to be notified. The port is released once all
-    /// clones are dropped.
+    /// clones are dropped, even if connections are still draining.
     pub async fn close(&self, deadline: Duration) {
         let until = Instant::now() + deadline;
         let shared = self.shared();
@@ -315,6 +315,9 @@ impl Endpoint {
             .is_err()
         {
             tracing::debug!("endpoint closed before all peers were notified");
+            if let Err(error) = shared.release_port() {
+                tracing::warn!(%error, "the port stays in use until its connections have drained");
+            }
         }
         // Handlers may own clones of this endpoint, which would hold the port forever.
         shared.router.store(Arc::default());
@@ -374,6 +377,15 @@ impl Shared {
         let refusal = Refusal::new(RefusalCode::ShuttingDown, "this node is shutting down");
         let (code, text) = refusal.wire();
         self.endpoint.close(code, text);
+    }
+
+    /// Moves the draining connections to a loopback socket. They drain for three probe timeouts,
+    /// which can be many seconds after an outage, and would hold the port that long.
+    fn release_port(&self) -> io::Result<()> {
+        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+        self.endpoint.rebind(socket.try_clone()?)?;
+        // quinn keeps the previous socket open until it is rebound again.
+        self.endpoint.rebind(socket)
     }
 }
 

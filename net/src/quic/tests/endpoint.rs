@@ -145,6 +145,29 @@ async fn handler_does_not_keep_the_endpoint_alive() {
 }
 
 #[tokio::test]
+async fn draining_connection_does_not_hold_the_port() {
+    let cluster = Cluster::new("c1");
+    // A connection drains for several round trips, and this estimate stays until the peer responds.
+    let limits = Limits {
+        initial_rtt: WAIT_LIMIT,
+        ..Limits::default()
+    };
+    let endpoint = endpoint_with(cluster.identity("w1", Role::Worker), limits);
+    let port = address(&endpoint);
+    let silent = std::net::UdpSocket::bind(loopback()).unwrap();
+    let peer = silent.local_addr().unwrap();
+    let dial = endpoint.connect(peer, "m1", ECHO, Duration::from_millis(20));
+    assert!(dial.await.is_err());
+    endpoint.close(Duration::from_millis(20)).await;
+    assert_eq!(endpoint.shared().endpoint.open_connections(), 1);
+    drop(endpoint);
+    WAIT.until("the port is free", || {
+        std::net::UdpSocket::bind(port).is_ok()
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn dropping_the_last_handle_closes_the_endpoint() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
