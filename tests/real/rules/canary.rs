@@ -52,8 +52,10 @@ fn steps(cluster: &TestCluster) -> Result<String> {
     wait_for_stable_versions(cluster, (3, 3))?;
     let both = check_no_failed_requests(&probe)?;
     ensure!(both.versions.len() == 2, "{:?} answered", both.versions);
-    // Add a delay, to leave time for pausing after the first of the last three.
-    cluster.swarmr("service update --detach --quiet --update-delay 4s web")?;
+    // The three new tasks count against the parallelism until their delay ends. That leaves room for
+    // exactly one more, however late the pause arrives.
+    cluster
+        .swarmr("service update --detach --quiet --update-delay 1h --update-parallelism 4 web")?;
     cluster.swarmr("service promote --detach web")?;
     cluster.until("the first of them is new", || {
         let now = versions(cluster)?;
@@ -62,7 +64,8 @@ fn steps(cluster: &TestCluster) -> Result<String> {
     })?;
     cluster.swarmr("service pause web")?;
     cluster.wait_for_update_state("web", "paused")?;
-    cluster.swarmr("service update --detach --quiet --update-delay 0s web")?;
+    cluster
+        .swarmr("service update --detach --quiet --update-delay 0s --update-parallelism 1 web")?;
     wait_for_stable_versions(cluster, (2, 4))?;
     cluster.swarmr("service resume --quiet web")?;
     cluster.wait_for_image("web", IMAGE_WEB_2, 6)?;
