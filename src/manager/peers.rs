@@ -6,7 +6,7 @@ use bytes::Bytes;
 use swarmr_net::error_chain;
 use swarmr_net::quic::{Endpoint, Pool, call};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
-use swarmr_protocol::{ANSWER_BYTES_MAX, CONTROL};
+use swarmr_protocol::{ANSWER_BYTES_MAX, ARCHIVE, CONTROL, ENGINE};
 use swarmr_spec::NodeId;
 use tokio::time::timeout;
 
@@ -68,6 +68,16 @@ pub async fn start_of(
     match timeout(deadline, response).await {
         Ok(Some(ControlResponse::Start(start))) => Some(start),
         _ => None,
+    }
+}
+
+/// Drops the connections for users' requests to a node whose daemon has restarted. If it was
+/// killed, they seem open until their next keep-alive, and a request that is lost on one cannot be
+/// repeated safely.
+pub(crate) fn drop_stale_connections(pool: &Pool, node: NodeId) {
+    let id = node.to_string();
+    for protocol in [CONTROL, ENGINE, ARCHIVE] {
+        pool.drop_connection(&id, protocol);
     }
 }
 

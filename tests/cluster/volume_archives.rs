@@ -84,6 +84,22 @@ fn volume(node: &LocalNode, name: &str) -> PathBuf {
 }
 
 #[test]
+fn a_backup_works_as_soon_as_a_killed_daemon_is_back() {
+    let fixture = Fixture::new();
+    let backup = format!("volume backup data -o {}", fixture.file("data.tar"));
+    fixture.expect(&backup, 0, "may be inconsistent");
+    // The new name shows that the leader has heard from the new daemon.
+    fixture.local[1].restart_with_own_hostname().unwrap();
+    eventually("the worker has its new name", WAIT_LIMIT, || {
+        let names = run(&fixture.local[0], "node ls --format {{.Hostname}}");
+        ensure!(names.lines().any(|name| name == "n2"), "{names}");
+        Ok(())
+    })
+    .unwrap();
+    fixture.expect(&backup, 0, "may be inconsistent");
+}
+
+#[test]
 fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     let fixture = Fixture::new();
     let manager = &fixture.local[0];

@@ -126,6 +126,17 @@ impl Pool {
         drop(removed);
     }
 
+    /// Makes the next caller dial the node again for `alpn`. Those who hold the present connection
+    /// keep it.
+    pub fn drop_connection(&self, node_id: &str, alpn: &'static str) {
+        let mut nodes = self.shared.nodes.lock();
+        let removed = nodes
+            .get_mut(node_id)
+            .and_then(|node| node.slots.remove(alpn));
+        drop(nodes);
+        drop(removed);
+    }
+
     /// Drops the connections for `alpn` that have not been handed out for `unused_for`. One that a
     /// caller still holds, as every call in progress does, closes when that caller drops it.
     pub fn drop_unused(&self, alpn: &'static str, unused_for: Duration) {

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::clone_detection::{self, Caller};
 use crate::leader::{Event, LeaderHandle, Outbox, SessionId};
+use crate::peers;
 use crate::store::Store;
 
 pub(crate) use self::leader_check::LeaderCheck;
@@ -87,6 +88,11 @@ pub(crate) async fn serve(
         };
         if clone_detection::reject_if_clone(&store, &handle, known, caller).await {
             return;
+        }
+        if let ToManager::Hello { description, .. } = &hello
+            && description.start != known.description.start
+        {
+            peers::drop_stale_connections(store.pool(), node);
         }
     }
     let session = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);

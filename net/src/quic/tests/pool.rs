@@ -62,6 +62,20 @@ async fn an_unused_connection_closes_once_nobody_holds_it_and_is_dialled_again()
 }
 
 #[tokio::test]
+async fn a_dropped_connection_is_dialled_again_and_stays_open_for_its_holders() {
+    let (_server, pool) = pool_for(echo_routes());
+    let held = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
+    pool.drop_connection("m1", CONTROL);
+    pool.drop_connection("m3", ECHO);
+    assert_eq!(request(&pool, "m1").await.unwrap(), "?");
+    assert_eq!(pool.door().stats().connections, 1);
+    pool.drop_connection("m1", ECHO);
+    assert_eq!(request(&pool, "m1").await.unwrap(), "?");
+    assert_eq!(pool.door().stats().connections, 2);
+    assert_eq!(held.lost(), None);
+}
+
+#[tokio::test]
 async fn a_node_without_an_address_is_an_error_at_once() {
     let cluster = Cluster::new("c1");
     let client = cluster.endpoint("w1", Role::Worker);
