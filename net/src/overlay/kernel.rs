@@ -180,15 +180,18 @@ impl Kernel {
         bridge: &str,
         tunnel: &ObservedTunnel,
     ) -> Result<(), NetlinkError> {
-        let mut link = LinkVxlan::new(name, tunnel.vni)
+        let link = LinkVxlan::new(name, tunnel.vni)
             .port(tunnel.port)
             .learning(tunnel.learning)
             .controller(self.index(bridge)?)
             .mtu(tunnel.mtu)
             .alias(format!("overlay {bridge}"));
-        if let Some(local) = tunnel.local_vtep {
-            link = link.local(local);
-        }
+        let link = match tunnel.local_vtep {
+            Some(local) => link.local(local),
+            // The node is behind NAT. Linux's NAT corrupts the outer checksum of a packet whose
+            // inner checksum is left to the network card, as a virtual machine's often is.
+            None => link.udp_csum(false),
+        };
         self.handle.link().add(link.build()).execute().await?;
         let index = self.find(name).await?;
         self.indexes.insert(name.to_owned(), index);

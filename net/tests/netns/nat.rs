@@ -73,6 +73,10 @@ fn nodes_that_know_only_public_addresses_carry_every_kind_of_overlay() {
         }
         assert_connected(&overlay, &first, &second, true);
         let host = &mut lab.hosts[0];
+        // Whether a corrupt outer checksum is noticed depends on the devices along the path.
+        let settings = exec(&host.netns, "ip", "-details -json link show swx-4097");
+        let checksum = format!(r#""udp_csum":{encrypted}"#);
+        assert!(settings.contains(&checksum), "{settings}");
         let device = exec(&host.netns, "ip", "-o link show swx-4097");
         host.reconcile();
         assert_eq!(exec(&host.netns, "ip", "-o link show swx-4097"), device);
