@@ -20,6 +20,9 @@ const PSQL: &str = "psql -h db -U postgres -qAt -v ON_ERROR_STOP=1";
 const SLOW: Duration = Duration::from_secs(12);
 /// How long the results of a deployment that does not wait are observed.
 const OBSERVED_FOR: Duration = Duration::from_secs(45);
+/// Each request starts a shell, a database client and a database process. Without a limit, a busy
+/// machine falls behind, and requests time out whether or not there is a release.
+const MAX_IN_FLIGHT: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Release {
@@ -205,7 +208,8 @@ fn extended_bad_releases_fail_and_lose_no_requests() -> Result<()> {
             vec![shop.target()],
             10,
             Duration::from_secs(10),
-        )?;
+        )?
+        .with_max_in_flight(MAX_IN_FLIGHT);
         let [earlier @ .., last] = releases else {
             continue;
         };
