@@ -225,7 +225,8 @@ impl Engine {
         volume: &str,
         recreate: bool,
     ) -> Result<Option<Rows>> {
-        let directory = format!("{}/{volume}", self.volumes_directory(host));
+        let volumes = self.volumes_directory(host);
+        let directory = format!("{volumes}/{volume}");
         let (remove, create) = match self {
             Self::Fake => {
                 let mut containers = fake_state(host)?.containers.into_values();
@@ -234,8 +235,13 @@ impl Engine {
                 {
                     return Ok(None);
                 }
+                // While a snapshot adds files to the directory, `rm` can delete the data and still
+                // fail. A rename either happens or does not.
                 (
-                    format!("rm -r {directory}"),
+                    format!(
+                        "[ -d {directory} ] && trash=$(mktemp -d -p {volumes}) && \
+                         mv {directory} $trash && {{ rm -rf $trash; true; }}"
+                    ),
                     format!("mkdir -p {directory}/_data"),
                 )
             }
