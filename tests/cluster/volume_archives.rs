@@ -88,7 +88,7 @@ fn a_backup_works_as_soon_as_a_killed_daemon_is_back() {
     let fixture = Fixture::new();
     let backup = format!("volume backup data -o {}", fixture.file("data.tar"));
     fixture.expect(&backup, 0, "may be inconsistent");
-    // The new name shows that the leader has heard from the new daemon.
+    // Once `node ls` shows the new host name, the restarted daemon has a session with the leader.
     fixture.local[1].restart_with_own_hostname().unwrap();
     eventually("the worker has its new name", WAIT_LIMIT, || {
         let names = run(&fixture.local[0], "node ls --format {{.Hostname}}");
