@@ -196,6 +196,18 @@ fn has_running_container(host: &Host) -> Result<bool> {
 }
 
 #[test]
+fn a_sync_works_as_soon_as_the_killed_daemon_of_the_source_is_back() {
+    Pair::run(|pair| {
+        pair.create_database(&format!("--volume-replicate rows:{ON_REQUEST}"))?;
+        pair.sync("rows")?;
+        pair.worker().kill_daemon()?;
+        pair.worker().start_fake_daemon(&[])?;
+        pair.wait_for_worker("Ready")?;
+        pair.sync("rows").map(drop)
+    });
+}
+
+#[test]
 fn the_volumes_of_a_task_fail_over_together_and_the_returning_node_keeps_its_writes() {
     Pair::run(|pair| {
         let manager = pair.manager();

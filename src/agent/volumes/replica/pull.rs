@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use swarmr_io::framing;
 use swarmr_net::error_chain;
-use swarmr_net::quic::Duplex;
+use swarmr_net::quic::{Connection, Duplex};
 use swarmr_protocol::REPLICA;
 use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
 use swarmr_runtime::EngineVolume;
@@ -476,8 +476,11 @@ impl Puller {
         let pool = pool.ok_or_else(|| unreachable_source(&blocking::cancelled()))?;
         let source = replication.source.to_string();
         pool.set_address(&source, replication.source_addr.as_str());
-        let connection = pool.get(&source, REPLICA, DIAL_TIMEOUT).await;
-        let connection = connection.map_err(|error| unreachable_source(&error))?;
+        let connect = || async {
+            let connection = pool.get(&source, REPLICA, DIAL_TIMEOUT).await;
+            connection.map_err(|error| unreachable_source(&error))
+        };
+        let connection = connect().await?;
         let request = ReplicaRequest {
             volumes: self.key.volumes.clone(),
             epoch: self.key.epoch,
@@ -485,18 +488,32 @@ impl Puller {
             protocol_version: swarmr_volume::sync::PROTOCOL_VERSION,
             nonempty: Some(self.nonempty_volumes(replication).await?),
         };
-        let mut stream = within_reply_timeout(async {
-            let mut stream = connection.open_duplex().await.map_err(io::Error::other)?;
-            framing::send(&mut stream, &request).await?;
-            Ok(stream)
-        })
-        .await?;
-        loop {
-            match within_reply_timeout(framing::receive(&mut stream)).await? {
-                ReplicaReply::Preparing => {}
-                ReplicaReply::Accepted(offered) => return Ok((stream, offered)),
-                ReplicaReply::Refused(reason) => return Err(ReplicaError::Refused(reason)),
+        match request_on(&connection, &request).await {
+            // A killed daemon closes nothing, so the pooled connection may be older than the
+            // source's restart. Its loss says nothing about a new one.
+            Err(ReplicaError::Unreachable(_)) if connection.lost().is_some() => {
+                request_on(&connect().await?, &request).await
             }
+            result => result,
+        }
+    }
+}
+
+async fn request_on(
+    connection: &Connection,
+    request: &ReplicaRequest,
+) -> Result<(Duplex, OfferedSnapshot), ReplicaError> {
+    let mut stream = within_reply_timeout(async {
+        let mut stream = connection.open_duplex().await.map_err(io::Error::other)?;
+        framing::send(&mut stream, request).await?;
+        Ok(stream)
+    })
+    .await?;
+    loop {
+        match within_reply_timeout(framing::receive(&mut stream)).await? {
+            ReplicaReply::Preparing => {}
+            ReplicaReply::Accepted(offered) => return Ok((stream, offered)),
+            ReplicaReply::Refused(reason) => return Err(ReplicaError::Refused(reason)),
         }
     }
 }
