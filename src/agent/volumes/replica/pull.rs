@@ -490,7 +490,7 @@ impl Puller {
         };
         match request_on(&connection, &request).await {
             // A killed daemon closes nothing, so the pooled connection may be older than the
-            // source's restart. Its loss says nothing about a new one.
+            // source's restart. A new connection may still work.
             Err(ReplicaError::Unreachable(_)) if connection.lost().is_some() => {
                 request_on(&connect().await?, &request).await
             }
