@@ -182,6 +182,18 @@ fn check_failovers(engine: Engine) {
     assert_eq!(successes.get(&Action::FailOverForced), Some(&2));
 }
 
+#[test]
+fn a_sync_right_after_a_restore_of_the_cluster_takes_a_new_snapshot() {
+    // The lost syncs have later log indexes than the first one after the restore.
+    let lost = "SyncReplica Service; ".repeat(6);
+    let script = format!(
+        "Deploy Service; SyncReplica Service; BackUpCluster; {lost}RestoreCluster; SyncReplica Service; \
+         Settle; SyncReplica Service"
+    );
+    let steps = parse_script(&script).unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
 fn check_restores(engine: Engine) {
     let harness = Harness::new(engine);
     let script = "Deploy Stack; RunBackup Stack; Grow Stack; Move Stack h2; RunBackup Stack; Update Stack; \

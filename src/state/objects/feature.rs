@@ -121,6 +121,8 @@ features! {
         EngineOutageFailover;
         /// The state tracks the failures of a replica's rounds.
         ReplicaFailureTracking;
+        /// The ID of a sync is derived from its time.
+        TimeBasedSyncIds;
         /// The holder of a replica knows the services that would follow a failover.
         ReplicaFollowers;
         /// Failovers and waiting tasks report where the data of a lost volume remains.

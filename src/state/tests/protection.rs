@@ -620,3 +620,22 @@ fn a_namespace_sees_no_credential_and_no_other_volume() {
     assert!(spec.password.expose().is_empty());
     assert_eq!(spec.location.to_string(), "");
 }
+
+#[test]
+fn a_sync_after_a_restore_has_a_greater_id_than_the_lost_ones() {
+    let sync = |log: &mut Log| {
+        let name = "rows".to_owned();
+        log.protect(ProtectionChange::RequestSync { name })
+    };
+    let mut log = Log::protected();
+    let backup = log.state.clone();
+    let first = sync(&mut log);
+    let lost = sync(&mut log);
+    assert!(lost > first);
+
+    log.state = backup;
+    log.now += Nanos::from_secs(1).0;
+    let id = sync(&mut log);
+    assert!(id > lost, "{id} after {lost}");
+    assert_eq!(log.state.protection("rows").unwrap().sync_request, id);
+}

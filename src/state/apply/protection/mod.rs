@@ -72,7 +72,10 @@ impl State {
                 }
                 self.fail_over(index, at, &plan, false);
             }
-            ProtectionChange::RequestSync { name } => self.request_sync(index, &name)?,
+            ProtectionChange::RequestSync { name } => {
+                let version = self.request_sync(index, at, &name)?;
+                return Ok(Reply::Written { version });
+            }
             ProtectionChange::RequestBackup { name, verify } => {
                 self.request_backup(index, at, &name, verify)?;
             }

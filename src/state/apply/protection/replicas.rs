@@ -41,7 +41,13 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn request_sync(&mut self, index: u64, name: &str) -> Result<(), Rejected> {
+    /// Returns the ID of the request.
+    pub(super) fn request_sync(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+    ) -> Result<u64, Rejected> {
         self.check_snapshot_source(name)?;
         if self.replication_policy(name).is_none() {
             let problem = format!(
@@ -49,16 +55,28 @@ impl State {
             );
             return Err(volume_error(name, problem));
         }
+        let id = self.next_sync_id(index, at, name);
         for member in self.protection_group(name) {
             self.edit_protection(&member, |record| {
-                record.sync_request = index;
+                record.sync_request = id;
                 // The client must not see a problem that has just been solved. The planner sets it
                 // again if it still holds.
                 record.problem = None;
             });
         }
         self.touched.mark_all_assignments(index);
-        Ok(())
+        Ok(id)
+    }
+
+    /// A restored cluster repeats log indexes, but holders still report the syncs that they completed
+    /// before the restore. An ID from the clock is greater than those.
+    fn next_sync_id(&self, index: u64, at: Timestamp, name: &str) -> u64 {
+        if !self.supports(Feature::TimeBasedSyncIds) {
+            return index;
+        }
+        let millis = u64::try_from(at.0 / 1_000_000).unwrap_or(0);
+        let previous = self.group_members(name).map(|it| it.sync_request).max();
+        millis.max(index).max(previous.unwrap_or(0) + 1)
     }
 
     pub(super) fn set_replicas(

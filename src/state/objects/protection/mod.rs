@@ -75,7 +75,7 @@ pub struct VolumeProtection {
     pub epoch: u64,
     /// The epoch that began when the content was last replaced. Older snapshots are superseded.
     pub oldest_valid_epoch: u64,
-    /// The log index of the last `volume sync`.
+    /// The ID of the last `volume sync`: its time in milliseconds, or its log index below format level 5.
     #[serde(skip_serializing_if = "is_default")]
     pub sync_request: u64,
     #[serde(skip_serializing_if = "is_default")]
