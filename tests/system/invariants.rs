@@ -310,6 +310,12 @@ impl Run {
                  {{ swarmr volume rm team_pvc-app; swarmr volume release team_pvc-app; }}; }} &>/dev/null",
                 workload.remove()
             );
+            // A promotion cannot finish once the test has removed its volume, and the refusal of an
+            // undelete then advises a release.
+            let is_promoting = |it: Value| it["LastFailover"]["Pending"] == true;
+            if self.model(workload).is_lost && self.volume(workload).is_ok_and(is_promoting) {
+                scripts.push(format!("{free}; swarmr volume release {volume} >&2"));
+            }
             for DeletedVolume { id, node, .. } in deleted.iter().filter(|it| it.name == volume) {
                 scripts.push(format!(
                     "{free}; swarmr volume undelete --force --id {id} {volume} && {}",
@@ -321,7 +327,8 @@ impl Run {
             if missing.is_empty() {
                 break;
             }
-            *missing = &*missing - &parse_rows(&self.command(&script)?.stdout);
+            let output = self.command_within(0, &script, WAIT_LIMIT)?;
+            *missing = &*missing - &parse_rows(&output.stdout);
         }
         ensure!(
             missing.is_empty(),

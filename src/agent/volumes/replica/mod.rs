@@ -89,8 +89,7 @@ enum ReplicaError {
     )]
     RestoredFailover,
     #[error(
-        "volume {0} was removed or changed during its promotion: fail over to another node, or restore \
-         a backup"
+        "{UNUSABLE_REPLICA}, because {0} was removed or changed during its promotion: {OTHER_COPIES}"
     )]
     Disturbed(String),
     #[error(
@@ -234,7 +233,10 @@ impl Volumes {
             let mut is_done = true;
             let mut failure = None;
             if let Some(desired) = desired {
-                is_done = self.promote_all(&desired).await;
+                self.promote_all(&desired).await;
+                // Even a finished promotion is checked again until the state has recorded it. If its volume
+                // is removed before that, only this node can report the failure.
+                is_done = desired.promotions.is_empty();
                 match self.retire_replicas(&desired).await {
                     Ok(()) => {}
                     Err(ReplicaError::NoDirectory) => is_done = false,

@@ -114,8 +114,8 @@ impl Volumes {
         Ok(assigned.pending_promotion(self.node, record).is_some())
     }
 
-    /// Attempts every pending promotion. Returns whether all of them have finished.
-    pub(super) async fn promote_all(&self, desired: &DesiredReplicas) -> bool {
+    /// Attempts every pending promotion.
+    pub(super) async fn promote_all(&self, desired: &DesiredReplicas) {
         let mut errors = BTreeMap::new();
         for promotion in Promotion::all(desired) {
             if let Err(error) = self.promote(&promotion).await {
@@ -125,9 +125,7 @@ impl Volumes {
                 }
             }
         }
-        let is_done = errors.is_empty();
         self.replicas.promotion_errors.send_replace(errors);
-        is_done
     }
 
     async fn promote(&self, promotion: &Promotion) -> Result<(), ReplicaError> {

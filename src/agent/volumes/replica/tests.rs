@@ -398,6 +398,26 @@ async fn no_task_starts_on_a_volume_that_cannot_be_promoted() {
 }
 
 #[tokio::test]
+async fn a_promotion_fails_if_its_volume_is_removed_before_the_state_has_recorded_it() {
+    let [node] = nodes();
+    add(&node.store().await, &manifest(1), None);
+    node.bind_group(&failover(&node, 1));
+    node.volumes.assign_replicas(&AssignedProtection::default());
+    let mut errors = node.volumes.replicas.promotion_errors.subscribe();
+    let description = watch::Sender::new(NodeDescription::default());
+    tokio::spawn(node.volumes.clone().run_replicas(description));
+    errors.changed().await.unwrap();
+    node.assert_promoted("1").await;
+
+    node.engine.remove_volume("data").await.unwrap();
+    let failed = errors.wait_for(|it| it.contains_key("data"));
+    drop(timeout(RETRY_MAX * 2, failed).await.unwrap());
+    let reason = check_mounts(&node).await.unwrap_err();
+    assert!(reason.contains(UNUSABLE_REPLICA), "{reason}");
+    assert!(reason.contains("during its promotion"), "{reason}");
+}
+
+#[tokio::test]
 async fn a_replica_that_has_lost_data_is_not_promoted() {
     let [node] = nodes();
     let store = node.store().await;
