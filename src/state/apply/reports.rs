@@ -31,9 +31,19 @@ impl State {
                 // An agent that lost its records starts over, while the task's readiness still changes.
                 Ordering::Less => !task.has_ended() && report.sequence() > sequence(task),
             };
-            if is_change {
+            // An agent that was killed prepares the task again, and may now have to wait.
+            let has_new_error = report.state < task.status.state
+                && task.status.state < TaskState::Starting
+                && task.status.err != report.err
+                && self.supports(Feature::ErrorsOfEarlierStates);
+            if is_change || has_new_error {
                 self.change_task(index, at, report.task, |task| {
-                    apply_report(task, at, report)
+                    if has_new_error {
+                        task.status.err = report.err.clone().into();
+                    }
+                    if is_change {
+                        apply_report(task, at, report);
+                    }
                 });
             }
         }

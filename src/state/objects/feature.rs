@@ -123,6 +123,8 @@ features! {
         ReplicaFailureTracking;
         /// The ID of a sync is derived from its time.
         TimeBasedSyncIds;
+        /// A task that has not started shows its error even if its agent reports an earlier state.
+        ErrorsOfEarlierStates;
         /// The holder of a replica knows the services that would follow a failover.
         ReplicaFollowers;
         /// Failovers and waiting tasks report where the data of a lost volume remains.

@@ -97,6 +97,32 @@ fn observed_and_desired_states_only_move_forward() {
 }
 
 #[test]
+fn a_task_shows_the_error_of_an_earlier_state_until_it_starts() {
+    let mut log = Log::started();
+    log.create(1, named("web"));
+    log.placed(1, 1, 1, 1);
+    for (state, err, expected) in [
+        (TaskState::Ready, "", (TaskState::Ready, "")),
+        (TaskState::Preparing, "waits", (TaskState::Ready, "waits")),
+        (TaskState::Preparing, "", (TaskState::Ready, "")),
+        (TaskState::Running, "", (TaskState::Running, "")),
+        (TaskState::Preparing, "waits", (TaskState::Running, "")),
+    ] {
+        log.apply(Op::Report(vec![TaskReport {
+            node: node(1),
+            task: task(1),
+            state,
+            at: Timestamp(0),
+            message: String::new(),
+            err: err.to_owned(),
+            container: None,
+        }]));
+        let status = &log.state.task(task(1)).unwrap().status;
+        assert_eq!((status.state, status.err.as_str()), expected);
+    }
+}
+
+#[test]
 fn a_node_reports_its_own_tasks_only() {
     let mut log = Log::started();
     log.worker(2);

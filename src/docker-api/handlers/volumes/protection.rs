@@ -144,7 +144,7 @@ pub(in crate::handlers) async fn request(api: &Api, change: ProtectionChange) ->
     }
 }
 
-/// `version` is that of the write, which is also the request's ID.
+/// `version` comes from the reply to the write, and is the request's ID.
 pub(crate) fn requested_response(version: Option<u64>) -> HandlerResult {
     let id = version.ok_or_else(|| {
         let message = "the request was accepted, but its ID is unknown; repeat it";
