@@ -183,14 +183,13 @@ impl Kernel {
         let link = LinkVxlan::new(name, tunnel.vni)
             .port(tunnel.port)
             .learning(tunnel.learning)
+            .udp_csum(tunnel.udp_checksum)
             .controller(self.index(bridge)?)
             .mtu(tunnel.mtu)
             .alias(format!("overlay {bridge}"));
         let link = match tunnel.local_vtep {
             Some(local) => link.local(local),
-            // The node is behind NAT. Linux's NAT corrupts the outer checksum of a packet whose
-            // inner checksum is left to the network card, as a virtual machine's often is.
-            None => link.udp_csum(false),
+            None => link,
         };
         self.handle.link().add(link.build()).execute().await?;
         let index = self.find(name).await?;

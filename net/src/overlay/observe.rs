@@ -167,6 +167,7 @@ fn read_tunnel<'a>(
         mtu: mtu_of(link),
         up: link.header.flags.contains(LinkFlags::Up),
         learning: true,
+        udp_checksum: true,
         bridge: bridge.map(|name| (*name).to_owned()),
         suppresses: port_of(link).contains(&InfoBridgePort::NeighSupress(true)),
         floods: BTreeSet::new(),
@@ -183,6 +184,7 @@ fn read_tunnel<'a>(
             InfoVxlan::Port(port) => tunnel.port = *port,
             InfoVxlan::Local(address) => tunnel.local_vtep = Some(*address),
             InfoVxlan::Learning(on) => tunnel.learning = *on,
+            InfoVxlan::UDPCsum(on) => tunnel.udp_checksum = *on,
             _ => {}
         }
     }

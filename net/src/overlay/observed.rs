@@ -36,6 +36,8 @@ pub struct ObservedTunnel {
     pub mtu: u32,
     pub up: bool,
     pub learning: bool,
+    /// Whether its packets have an outer UDP checksum.
+    pub udp_checksum: bool,
     /// The bridge to which this device is attached.
     pub bridge: Option<String>,
     /// Whether ARP suppression is on, so that the bridge itself answers ARP requests for remote

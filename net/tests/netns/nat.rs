@@ -101,8 +101,15 @@ fn packets_from_a_peers_private_address_are_accepted_once_it_is_known() {
     lab.hosts[0].apply(desired.clone());
     assert_connected(&overlay, &first, &second, false);
     desired.overlay.networks[0].peer_sources = vec![private];
-    lab.hosts[0].apply(desired);
+    lab.hosts[0].apply(desired.clone());
     assert_connected(&overlay, &first, &second, true);
+
+    // The peer's NAT would corrupt an outer checksum. The device stays as it is once that peer is gone.
+    let host = &mut lab.hosts[0];
+    desired.overlay.networks[0].peer_sources.clear();
+    host.apply(desired);
+    let settings = exec(&host.netns, "ip", "-details -json link show swx-4097");
+    assert!(settings.contains(r#""udp_csum":false"#), "{settings}");
 }
 
 #[test]

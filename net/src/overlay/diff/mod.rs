@@ -217,6 +217,9 @@ fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut P
 
 fn diff_tunnel(desired: &DesiredNetwork, observed: &ObservedOverlay, plan: &mut Plan) {
     let name = tunnel_name(desired.vni);
+    // Linux's NAT corrupts the outer checksum of a packet whose inner checksum is left to the network
+    // card, as it is between a virtual machine and its host.
+    let crosses_nat = desired.local_vtep.is_unspecified() || !desired.peer_sources.is_empty();
     let fresh = ObservedTunnel {
         vni: desired.vni,
         port: desired.port,
@@ -225,6 +228,7 @@ fn diff_tunnel(desired: &DesiredNetwork, observed: &ObservedOverlay, plan: &mut 
         mtu: desired.mtu,
         up: true,
         learning: false,
+        udp_checksum: !crosses_nat,
         bridge: Some(desired.bridge.clone()),
         suppresses: true,
         floods: BTreeSet::new(),
@@ -249,6 +253,8 @@ fn diff_tunnel(desired: &DesiredNetwork, observed: &ObservedOverlay, plan: &mut 
 /// Returns whether the device's settings match, ignoring its entries.
 fn has_same_settings(observed: &ObservedTunnel, fresh: &ObservedTunnel) -> bool {
     let bare = ObservedTunnel {
+        // Replacing a device loses packets, which a checksum is not worth.
+        udp_checksum: observed.udp_checksum || fresh.udp_checksum,
         floods: BTreeSet::new(),
         forwards: BTreeMap::new(),
         entries: BTreeSet::new(),
