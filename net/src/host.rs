@@ -107,7 +107,7 @@ fn is_left_out(event: &NetlinkPayload<RouteNetlinkMessage>) -> bool {
     }
 }
 
-fn is_overlay(device: &str) -> bool {
+pub(crate) fn is_overlay(device: &str) -> bool {
     OVERLAY_DEVICES.iter().any(|it| device.starts_with(it))
 }
 

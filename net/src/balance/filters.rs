@@ -10,15 +10,17 @@ use super::element::Set;
 use super::marks::{self, FROM_PEER, OWN_SERVICE};
 use super::render::declare;
 use super::segment::FamilyInputs;
+use super::source_routing::add_source_routing;
 use super::tunnel_guard::{forward_head, input_head};
 use super::{Address, Chain, Family, Ruleset};
 use crate::dns::LISTEN_PORT;
 
 pub(super) fn add_filters<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
-    add_input(inputs, ruleset);
+    let source_routing = add_source_routing(inputs, ruleset);
+    add_input(inputs, source_routing.input, ruleset);
     add_overlay_input(inputs, ruleset);
     add_host_input(inputs, ruleset);
-    add_forward(inputs, ruleset);
+    add_forward(inputs, source_routing.forward, ruleset);
     add_invalid(ruleset);
 }
 
@@ -51,10 +53,15 @@ fn add_invalid(ruleset: &mut Ruleset) {
 /// Adds the input chain. Load-balanced packets are forwarded to a container and never reach this
 /// chain, so a packet that arrives here for a published port means that the port has no backends.
 /// Over IPv4 that packet is refused. Over IPv6 it is left to the relay.
-fn add_input<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
+fn add_input<A: Address>(
+    inputs: &FamilyInputs<'_, A>,
+    source_routing: Vec<String>,
+    ruleset: &mut Ruleset,
+) {
     let family = ruleset.family;
     let ip = family.nft_keyword();
     let mut input = input_head(inputs);
+    input.extend(source_routing);
     input.extend([
         "ct state invalid jump invalid_input".to_owned(),
         format!("{ip} daddr @gateways goto overlay_input"),
@@ -152,11 +159,18 @@ fn add_host_input<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Rulese
 /// connections that the load balancer or the engine has translated with DNAT. The engine's filter
 /// cannot enforce this, because swarmr adds accept rules to it for translated connections, and a
 /// firewall reload removes it.
-fn add_forward<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
+fn add_forward<A: Address>(
+    inputs: &FamilyInputs<'_, A>,
+    source_routing: Vec<String>,
+    ruleset: &mut Ruleset,
+) {
     let mut rules = forward_head(inputs);
     rules.extend([
         "ct state invalid jump invalid_forward".to_owned(),
         "iifname . oifname @within accept".to_owned(),
+    ]);
+    rules.extend(source_routing);
+    rules.extend([
         "iifname @internal drop".to_owned(),
         // A container's traffic may leave its overlay only through the node that runs the
         // container.

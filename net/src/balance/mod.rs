@@ -47,6 +47,7 @@ mod return_path;
 mod ruleset;
 mod segment;
 mod slots;
+mod source_routing;
 mod subnets;
 mod tables;
 mod tunnel_guard;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::family::{Address, Family};
 use super::{
@@ -65,6 +65,8 @@ pub(super) struct FamilyInputs<'a, A: Address> {
     pub(super) tunnel_ports: BTreeSet<u16>,
     /// Addresses of the cluster's nodes, as far as they are known in this family.
     pub(super) node_addresses: &'a [A],
+    /// The interfaces and addresses, of both families, whose replies depend on a routing rule.
+    pub(super) source_routed: &'a [(String, IpAddr)],
     pub(super) host_access: bool,
     pub(super) redirect: Option<&'a DesiredRedirect>,
 }
@@ -97,6 +99,7 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
                 .flat_map(|network| network.vips.iter().copied())
                 .collect(),
             local_containers: &[],
+            source_routed: &[],
             vips: Cow::Borrowed(&balance.vips),
             vip_ports: Cow::Borrowed(&balance.vip_ports),
             published: if balance.published.iter().all(balanced) {
@@ -139,6 +142,7 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
                 .flat_map(|network| network.vips.iter().filter_map(|vip| network.twin(*vip)))
                 .collect(),
             local_containers: &[],
+            source_routed: &[],
             vips: vips.filter_map(|vip| ipv6_mapping.vip(vip)).collect(),
             vip_ports: (balance.vip_ports.iter())
                 .filter_map(|port| ipv6_mapping.vip_port(port))

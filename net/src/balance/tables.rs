@@ -1,6 +1,6 @@
 //! swarmr's nftables tables, managed together.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::nft::{Nft, NftError, Outcome};
 use super::policy::{DesiredPolicies, PolicyDrops, PolicyError, PolicyTable};
@@ -18,6 +18,7 @@ pub struct Tables {
     /// The underlay address of each peer, by its address inside the encrypted tunnel.
     tunnel_peers: Vec<(Ipv4Addr, Ipv4Addr)>,
     local_containers: Vec<Ipv4Addr>,
+    source_routed: Vec<(String, IpAddr)>,
 }
 
 impl Tables {
@@ -32,6 +33,11 @@ impl Tables {
         self.local_containers = addresses;
     }
 
+    /// Sets the interfaces and addresses whose replies the next `put` has follow the host's routing rules.
+    pub(crate) fn set_source_routed(&mut self, addresses: &[(String, IpAddr)]) {
+        addresses.clone_into(&mut self.source_routed);
+    }
+
     /// Updates the load balancer's tables to match `balance`, each in one transaction. A backend that is on no
     /// network of `overlay` is left out, so the networks must be installed first.
     pub async fn put(
@@ -44,6 +50,7 @@ impl Tables {
         let v4 = FamilyInputs {
             tunnel_peers: &self.tunnel_peers,
             local_containers: &self.local_containers,
+            source_routed: &self.source_routed,
             ..FamilyInputs::v4(overlay, balance)
         };
         let one = self.v4.put(&v4).await?;
@@ -52,6 +59,7 @@ impl Tables {
         let local_containers = Ipv6Mapping::of(dual_stack).all(&self.local_containers);
         let v6 = FamilyInputs {
             local_containers: &local_containers,
+            source_routed: &self.source_routed,
             ..FamilyInputs::v6(overlay, balance)
         };
         let other = self.v6.put(&v6).await?;

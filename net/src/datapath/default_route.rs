@@ -2,7 +2,7 @@
 //! interface goes down or loses its address, and does not bring it back. Nodes on one subnet still
 //! reach each other then, so no probe fails.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::probe::route_source;
@@ -19,11 +19,15 @@ const EXTERNAL_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0,
 
 /// Returns whether the host has no default route for the family of `address`.
 pub fn lacks_default_route(address: IpAddr) -> bool {
-    let external = match address {
+    default_source(address).is_err_and(|error| error.kind() == ErrorKind::NetworkUnreachable)
+}
+
+/// Returns the source address of the default route for the family of `address`.
+pub(crate) fn default_source(address: IpAddr) -> io::Result<IpAddr> {
+    route_source(match address {
         IpAddr::V4(_) => EXTERNAL_V4.into(),
         IpAddr::V6(_) => EXTERNAL_V6.into(),
-    };
-    route_source(external).is_err_and(|error| error.kind() == ErrorKind::NetworkUnreachable)
+    })
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

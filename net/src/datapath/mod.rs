@@ -31,6 +31,7 @@ use crate::overlay::{DesiredOverlay, NetlinkError};
 use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
+pub(crate) use default_route::default_source;
 pub use default_route::{LOST_DEFAULT_ROUTE, lacks_default_route};
 pub use drift::{Comparison, Drift, Part, Repair};
 pub use problem::Problem;

@@ -22,6 +22,7 @@ mod observe;
 mod observed;
 mod reconciler;
 mod repair;
+mod source_routing;
 mod subnet6;
 mod sysctl;
 mod watch;

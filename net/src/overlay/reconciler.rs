@@ -12,6 +12,7 @@ use super::diff::is_bridge_ready;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
 use super::repair::{restore_gateways, restore_route};
+use super::source_routing::source_routed_addresses;
 use super::sysctl::{self, Sysctl};
 use super::watch::{CONTAINER_PORT_PREFIX, LinkEvent};
 use super::{DesiredOverlay, ObservedOverlay, Plan, Step, diff};
@@ -60,6 +61,7 @@ pub struct Overlay {
     /// The bridges that swarmr has configured.
     used: BTreeSet<String>,
     node_addresses: Vec<Ipv4Addr>,
+    source_routed: Vec<(String, IpAddr)>,
 }
 
 impl Overlay {
@@ -74,12 +76,18 @@ impl Overlay {
             has_written_sysctl: false,
             used: BTreeSet::new(),
             node_addresses: Vec::new(),
+            source_routed: Vec::new(),
         })
     }
 
     /// Sets the addresses of the cluster's nodes. An interface that has one must forward.
     pub(crate) fn set_node_addresses(&mut self, addresses: &[Ipv4Addr]) {
         addresses.clone_into(&mut self.node_addresses);
+    }
+
+    /// Returns the interfaces and addresses whose replies depend on a routing rule, as last observed.
+    pub(crate) fn source_routed(&self) -> &[(String, IpAddr)] {
+        &self.source_routed
     }
 
     /// Invalidates the cached kernel state, so that the next call of `plan` reads the kernel's
@@ -170,7 +178,7 @@ impl Overlay {
     ) -> Option<(Plan, Vec<String>)> {
         self.doubt();
         let observed = self.observe_kernel(desired, problems).await?;
-        let sysctls = sysctls(desired, &observed, &self.node_addresses).into_iter();
+        let sysctls = self.sysctls(desired, &observed).into_iter();
         let lost = sysctls.filter(|sysctl| !sysctl.is_set());
         let lost: Vec<String> = lost.map(|sysctl| sysctl.to_string()).collect();
         self.sysctls_set &= lost.is_empty();
@@ -281,6 +289,7 @@ impl Overlay {
         // A VXLAN device left by a previous process may be attached to a bridge that is no longer
         // desired. Track that bridge too, so that it is cleaned up.
         self.used.extend(observed.bridges.keys().cloned());
+        self.source_routed = source_routed_addresses(&self.kernel).await;
         Some(observed)
     }
 
@@ -294,7 +303,7 @@ impl Overlay {
             sysctl::load_bridge_filter().await;
             sysctl::enlarge_kernel_tables();
         }
-        let mut sysctls = sysctls(desired, observed, &self.node_addresses);
+        let mut sysctls = self.sysctls(desired, observed);
         sysctls.retain(|it| !it.is_set());
         self.has_written_sysctl |= !sysctls.is_empty();
         let unset: Vec<_> = sysctls.iter().filter_map(|it| it.set().err()).collect();
@@ -322,24 +331,23 @@ impl Overlay {
         }
         problems
     }
-}
 
-/// Returns the sysctls that `desired` requires.
-fn sysctls(
-    desired: &DesiredOverlay,
-    observed: &ObservedOverlay,
-    node_addresses: &[Ipv4Addr],
-) -> Vec<Sysctl> {
-    let mut sysctls = Vec::new();
-    if !desired.networks.is_empty() {
-        sysctls.extend(sysctl::of_host());
-        sysctls.extend(sysctl::of_interfaces(desired, node_addresses));
+    /// Returns the sysctls that `desired` requires.
+    fn sysctls(&self, desired: &DesiredOverlay, observed: &ObservedOverlay) -> Vec<Sysctl> {
+        let source_routed = self.source_routed.iter().filter(|it| it.1.is_ipv4());
+        let uplinks = BTreeSet::from_iter(source_routed.map(|(name, _)| name.as_str()));
+        let mut sysctls = Vec::new();
+        if !desired.networks.is_empty() {
+            sysctls.extend(sysctl::of_host());
+            sysctls.extend(sysctl::of_interfaces(desired, &self.node_addresses));
+            sysctls.extend(uplinks.iter().filter_map(|name| sysctl::of_uplink(name)));
+        }
+        if desired.networks.iter().any(|it| it.subnet6.is_some()) {
+            sysctls.extend(sysctl::of_ipv6());
+        }
+        let bridges = desired.networks.iter().map(|network| &network.bridge);
+        let existing = bridges.filter(|bridge| observed.bridges.contains_key(*bridge));
+        sysctls.extend(existing.flat_map(|bridge| sysctl::of_bridge(bridge, !uplinks.is_empty())));
+        sysctls
     }
-    if desired.networks.iter().any(|it| it.subnet6.is_some()) {
-        sysctls.extend(sysctl::of_ipv6());
-    }
-    let bridges = desired.networks.iter().map(|network| &network.bridge);
-    let existing = bridges.filter(|bridge| observed.bridges.contains_key(*bridge));
-    sysctls.extend(existing.flat_map(|bridge| sysctl::of_bridge(bridge)));
-    sysctls
 }

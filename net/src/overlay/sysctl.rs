@@ -238,22 +238,38 @@ fn has_overlay_address(table: &str) -> bool {
 ///
 /// `route_localnet` lets the host's own `127.0.0.1:PORT` reach a container, and is why the load
 /// balancer drops loopback addresses that arrive on the bridge. A loose `rp_filter` on the bridge
-/// overrides a strict global one.
-pub(super) fn of_bridge(bridge: &str) -> Vec<Sysctl> {
-    [("route_localnet", "1"), ("rp_filter", "2")]
-        .into_iter()
-        .map(|(name, value)| Sysctl::new(of_device(bridge, name), value))
-        .collect()
+/// overrides a strict global one. With source routing, replies get the host's address before they are
+/// routed, which `accept_local` allows.
+pub(super) fn of_bridge(bridge: &str, has_source_routing: bool) -> Vec<Sysctl> {
+    let accept_local = if has_source_routing { "1" } else { "0" };
+    [
+        ("route_localnet", "1"),
+        ("rp_filter", "2"),
+        ("accept_local", accept_local),
+    ]
+    .into_iter()
+    .map(|(name, value)| Sysctl::new(of_device(bridge, name), value))
+    .collect()
 }
 
-/// Disables `route_localnet`, which is unsafe to leave enabled on a bridge that swarmr no longer
-/// uses.
+/// Loosens a strict `rp_filter` on a source-routed interface. It would look for the way back from a
+/// container's address, which the host's rule does not match.
+pub(super) fn of_uplink(interface: &str) -> Option<Sysctl> {
+    let mode = |device| fs::read_to_string(of_device(device, "rp_filter")).unwrap_or_default();
+    // The higher value applies.
+    let is_strict = mode("all").max(mode(interface)).trim() == "1";
+    is_strict.then(|| Sysctl::new(of_device(interface, "rp_filter"), "2"))
+}
+
+/// Disables the settings that are unsafe on a bridge that swarmr no longer filters.
 pub(super) fn release_bridge(bridge: &str) {
-    let sysctl = Sysctl::new(of_device(bridge, "route_localnet"), "0");
-    if sysctl.path.exists()
-        && let Err(error) = sysctl.set()
-    {
-        tracing::warn!(%error, "cannot reset route_localnet on a bridge");
+    for name in ["route_localnet", "accept_local"] {
+        let sysctl = Sysctl::new(of_device(bridge, name), "0");
+        if sysctl.path.exists()
+            && let Err(error) = sysctl.set()
+        {
+            tracing::warn!(%error, name, "cannot reset a setting of a bridge");
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Changes to a host that cut its containers off: lost settings and rules, and unplugged interfaces.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::process::{Command, Stdio};
 
 use net::balance::{DesiredPort, Protocol};
@@ -9,7 +9,9 @@ use net::inside::Inside;
 use net::overlay::{LinkChanges, disconnected_addresses};
 
 use crate::containers::{UdpClient, read_response, start_udp};
+use crate::fixtures::published;
 use crate::lab::{Lab, WAIT, exec, inside, ip};
+use crate::reach::{Kind, Probe, check, start_sink};
 use crate::site::{CLIENT, Site};
 
 #[test]
@@ -40,6 +42,81 @@ fn forwarding_of_an_interface_is_restored_if_that_is_safe_and_otherwise_reported
     );
     let private = exec(&host.netns, "sysctl", "-n net.ipv4.conf.private.forwarding");
     assert_eq!(private.trim(), "0");
+}
+
+#[test]
+fn replies_leave_by_the_source_routed_interface_of_their_request() {
+    let mut site = Site::dual();
+    let _servers = site.serve();
+    start_udp(&site.containers[2], 8080, "c");
+    let outside = site.lab.outside();
+    let host = site.lab.hosts[0].netns.clone();
+    // The client is behind the second uplink, and the first one leads to a gateway that forwards nothing.
+    let second = format!("link add eth1 type veth peer name uplink netns {outside}");
+    ip(&host, &second);
+    for line in [
+        "link set uplink up",
+        "addr add 198.51.100.1/24 dev uplink",
+        "addr add fd51::1/64 dev uplink nodad",
+        "addr add 203.0.113.7/32 dev uplink",
+        "addr add fd13::7/128 dev uplink nodad",
+        "route add 198.51.100.2 dev uplink src 203.0.113.7",
+    ] {
+        ip(&outside, line);
+    }
+    for line in [
+        "link set eth1 up",
+        "addr add 198.51.100.2/24 dev eth1",
+        "addr add fd51::2/64 dev eth1 nodad",
+        "route add default via 192.168.77.98",
+        "route add default via 198.51.100.1 table 100",
+        "rule add from 198.51.100.2 lookup 100",
+        "-6 route add default via fd77::62",
+        "-6 route add default via fd51::1 table 100",
+        "-6 rule add from fd51::2 lookup 100",
+    ] {
+        ip(&host, line);
+    }
+    ip(&outside, "-6 route add fd51::2 dev uplink src fd13::7");
+    exec(&host, "sysctl", "-qw net.ipv4.conf.all.rp_filter=1");
+    let remote = [site.overlay.ip(21)];
+    let ports = [
+        site.port(8000, &[11]),
+        site.port(8001, &[21]),
+        published(Protocol::Udp, 8002, &remote),
+    ];
+    site.apply(&[], &ports);
+
+    let address = Ipv4Addr::new(198, 51, 100, 2);
+    assert_eq!(read_response(&outside, address, 8000), "a 203.0.113.7");
+    assert_eq!(read_response(&outside, address, 8001), "c 203.0.113.7");
+    let datagrams = UdpClient::new(&outside, address, 8002);
+    assert_eq!(datagrams.send_query().unwrap(), "c 203.0.113.7");
+    let address6: Ipv6Addr = "fd51::2".parse().unwrap();
+    assert_eq!(read_response(&outside, address6, 8001), "c fd13::7");
+    // The rule's table has no route to a container, nor to the first uplink's subnet.
+    assert!(read_response(&site.containers[1], address, 8000).starts_with("a "));
+    let first = site.lab.hosts[0].address;
+    assert_eq!(read_response(&outside, first, 8000), format!("a {CLIENT}"));
+    assert_eq!(site.lab.hosts[0].compare(), [""; 0]);
+
+    // A container cannot use the host's address.
+    let container = &site.containers[0];
+    ip(container, &format!("addr add {first}/32 dev lo"));
+    start_sink(&outside, CLIENT, 9000);
+    let client: Ipv4Addr = CLIENT.parse().unwrap();
+    let honest = Probe::new(container, Kind::Udp, (client, 9000), true);
+    let forged = Probe {
+        from: Some(first.into()),
+        is_open: false,
+        ..honest.clone()
+    };
+    check(&[honest, forged]);
+
+    ip(&host, "rule del from 198.51.100.2 lookup 100");
+    site.lab.hosts[0].reconcile();
+    let setting = exec(&host, "sysctl", "-n net.ipv4.conf.dpbr1.accept_local");
+    assert_eq!(setting.trim(), "0");
 }
 
 #[test]

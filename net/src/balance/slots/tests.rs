@@ -42,6 +42,7 @@ fn family_inputs(
 ) -> FamilyInputs<'_, Ipv4Addr> {
     FamilyInputs {
         local_containers: &[],
+        source_routed: &[],
         segments,
         local_vips,
         vips: Cow::Borrowed(&balance.vips),

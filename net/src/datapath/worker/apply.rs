@@ -40,6 +40,7 @@ impl Worker {
         self.firewall
             .set_relayed_ports(desired.balance.possibly_relayed_ports());
         self.tables.set_tunnel_peers(desired.tunnel.as_ref());
+        self.tables.set_source_routed(self.overlay.source_routed());
         let outcome = if is_first {
             // The rules in the kernel may come from a release whose resolver listened on port 53.
             // This order loses no DNS query: first start the resolver, then install the rules that
