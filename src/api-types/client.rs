@@ -45,6 +45,9 @@ pub struct ClientCreated {
     /// `HOST:PORT` of a manager. Absent while the remote API is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
+    /// `HOST:PORT` for each name of the remote API and for each manager, to try if `Address` fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
     pub ca: String,
     pub certificate: String,
     pub key: String,

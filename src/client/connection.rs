@@ -7,6 +7,7 @@ use swarmr_io::pipe::Pipe;
 use swarmr_net_core::tls::TlsClient;
 use tokio::net::{TcpStream, UnixStream};
 
+use crate::managers::Managers;
 use crate::ssh::{Ssh, SshAddress};
 use crate::{Client, ClientError};
 
@@ -32,17 +33,9 @@ pub trait Connector: std::fmt::Debug + Send + Sync {
 #[derive(Debug, Clone)]
 pub(crate) enum Transport {
     Socket,
-    Manager(Manager),
+    Manager(Managers),
     Ssh(Arc<Ssh>),
     InProcess(Arc<dyn Connector>),
-}
-
-/// A remote manager.
-#[derive(Debug, Clone)]
-pub(crate) struct Manager {
-    host: String,
-    port: u16,
-    tls_client: TlsClient,
 }
 
 impl Client {
@@ -55,16 +48,21 @@ impl Client {
         request_id: &str,
     ) -> Result<Self, String> {
         let tls_client = TlsClient::from_pem(&identity.ca, &identity.certificate, &identity.key);
-        let manager = Manager {
-            host: host.to_owned(),
-            port,
-            tls_client: tls_client.map_err(|error| error.to_string())?,
-        };
+        let tls_client = tls_client.map_err(|error| error.to_string())?;
         let address = format!("tcp://{host}:{port}");
         Ok(Self {
-            transport: Transport::Manager(manager),
+            transport: Transport::Manager(Managers::new(host, port, tls_client)),
             ..Self::new(Path::new(&address), request_id)
         })
+    }
+
+    /// Adds the hosts and ports of other managers, which a remote client uses if its own fails.
+    #[must_use]
+    pub fn with_fallbacks(mut self, addresses: impl IntoIterator<Item = (String, u16)>) -> Self {
+        if let Transport::Manager(managers) = &mut self.transport {
+            managers.addresses.extend(addresses);
+        }
+        self
     }
 
     /// Creates a client that runs `ssh` when it sends its first request. `show` receives ssh's messages.
@@ -121,19 +119,14 @@ impl Client {
     }
 
     pub async fn connect(&self) -> Result<Pipe, ClientError> {
-        let manager = match &self.transport {
+        let managers = match &self.transport {
             Transport::Socket => return Ok(Box::new(self.connect_to_socket().await?)),
             Transport::InProcess(connector) => return Ok(connector.open()),
             Transport::Ssh(ssh) => return self.connect_over_ssh(ssh).await,
-            Transport::Manager(manager) => manager,
+            Transport::Manager(managers) => managers,
         };
-        let connected = manager.tls_client.call(&manager.host, manager.port).await;
-        let stream = connected.map_err(|source| ClientError::Broken {
-            socket: self.socket.clone(),
-            may_have_happened: false,
-            source,
-        })?;
-        Ok(Box::new(stream))
+        let connected = managers.connect().await;
+        connected.map_err(|source| self.broken(false, source))
     }
 
     async fn connect_over_ssh(&self, ssh: &Ssh) -> Result<Pipe, ClientError> {

@@ -15,6 +15,7 @@ mod drills;
 mod error;
 mod exchange;
 mod json;
+mod managers;
 mod one_off;
 mod protection;
 mod releases;

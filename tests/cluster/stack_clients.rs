@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use tempfile::TempDir;
-use testhosts::{Local, Output, eventually};
+use testhosts::{Hosts, Local, Output, Setup, eventually};
 
 use super::backups::{read_row, row};
 use super::helpers::{WAIT_LIMIT, cluster, containers_created_total, run};
@@ -154,4 +154,36 @@ volumes: {data: , named: {name: common}, outside: {name: shop_outside, external:
     // As after an interruption, no service names the volume any more.
     project.admin("stack rm --volumes shop_two");
     project.wait_for_volumes("common shop_outside");
+}
+
+#[test]
+fn credentials_work_while_the_manager_that_made_them_is_down() -> anyhow::Result<()> {
+    let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr")))?;
+    hosts.each(|host| host.start_fake_daemon(&[]))?;
+    let (first, runner) = (&hosts[0], &hosts[2]);
+    let address = first.address();
+    let init = format!("swarmr init --advertise-addr {address}");
+    first.sh(&init)?.ok()?;
+    let token = first.sh("swarmr join-token -q manager")?.ok()?;
+    for host in hosts.iter().skip(1) {
+        let join = ["join", "--token", &token, &format!("{address}:2377")];
+        host.swarmr(&join)?.ok()?;
+    }
+    eventually("all managers vote", WAIT_LIMIT, || {
+        let states = first.sh("swarmr node ls --format {{.ManagerStatus}}")?;
+        ensure!(states.stdout.matches("Reachable").count() == 2, "{states}");
+        Ok(())
+    })?;
+    let credentials = first.sh("swarmr client create ci --stack shop")?.ok()?;
+
+    first.link_down()?;
+    let create = "swarmr service create --detach --no-resolve-image --name shop_web web:1";
+    eventually("the others have a leader", WAIT_LIMIT, || {
+        runner.sh("swarmr service ls")?.ok()
+    })?;
+    runner.sh(&format!("{credentials} {create}"))?.ok()?;
+    let chosen = format!("SWARMR_HOST=tcp://{}:1", hosts[1].address());
+    let refused = runner.sh(&format!("{credentials} {chosen} swarmr service ls"))?;
+    ensure!(!refused.succeeded(), "{refused}");
+    Ok(())
 }

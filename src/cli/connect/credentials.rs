@@ -1,4 +1,4 @@
-//! `SWARMR_CREDENTIALS`: a manager's address and a client's certificate in one line, which CI
+//! `SWARMR_CREDENTIALS`: the managers' addresses and a client's certificate in one line, which CI
 //! systems can store as a secret and mask in their logs.
 
 use std::fmt;
@@ -19,6 +19,8 @@ pub(crate) const VARIABLE: &str = "SWARMR_CREDENTIALS";
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Credentials {
     address: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    fallbacks: Vec<String>,
     ca: String,
     certificate: String,
     key: String,
@@ -26,8 +28,10 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(crate) fn new(address: &str, created: &ClientCreated) -> Self {
+        let others = created.addresses.iter().filter(|other| *other != address);
         Self {
             address: address.to_owned(),
+            fallbacks: others.cloned().collect(),
             ca: created.ca.clone(),
             certificate: created.certificate.clone(),
             key: created.key.clone(),
@@ -36,6 +40,20 @@ impl Credentials {
 
     pub(crate) fn host(&self) -> anyhow::Result<Host> {
         format!("tcp://{}", self.address).parse()
+    }
+
+    /// Returns the hosts and ports to try if the first address fails.
+    pub(crate) fn fallbacks(&self) -> Vec<(String, u16)> {
+        let parse = |address| match format!("tcp://{address}").parse() {
+            Ok(Host::Manager { host, port }) => Some((host, port)),
+            _ => None,
+        };
+        self.fallbacks.iter().filter_map(parse).collect()
+    }
+
+    /// Leaves the choice of the manager to the user.
+    pub(crate) fn clear_fallbacks(&mut self) {
+        self.fallbacks.clear();
     }
 
     pub(crate) fn identity(&self) -> Identity {

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use swarmr_client::{Client, Identity, SshAddress};
 
+use super::credentials::Credentials;
 use super::options::Global;
 use crate::output::escape_controls;
 use crate::output::failure::{Exit, Failure};
@@ -81,7 +82,9 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
             key: read("key.pem")?,
         },
     };
-    Client::remote(&host, port, &identity, request_id).map_err(Failure::error)
+    let client = Client::remote(&host, port, &identity, request_id).map_err(Failure::error)?;
+    let fallbacks = global.credentials.iter().flat_map(Credentials::fallbacks);
+    Ok(client.with_fallbacks(fallbacks))
 }
 
 pub(crate) fn show_ssh_message(line: &str) {

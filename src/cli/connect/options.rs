@@ -338,7 +338,10 @@ impl Global {
         if is_selected && !is_manager {
             bail!("SWARMR_CREDENTIALS and SWARMR_HOST or SWARMR_CONTEXT are both set; unset one");
         }
-        let credentials: Credentials = text.to_string_lossy().parse()?;
+        let mut credentials: Credentials = text.to_string_lossy().parse()?;
+        if is_selected {
+            credentials.clear_fallbacks();
+        }
         self.host.get_or_insert(credentials.host()?);
         self.credentials = Some(credentials);
         Ok(())

@@ -14,7 +14,7 @@ use swarmr_net::identity::Ca;
 use swarmr_protocol::status::{LocalNodeState, Unavailable};
 use swarmr_spec::remote::validate_client_name;
 use swarmr_spec::{ClientId, Nanos, Timestamp};
-use swarmr_state::{Cluster, Op};
+use swarmr_state::{Cluster, Op, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -84,6 +84,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let created = ClientCreated {
         client: render(client),
         address: address(api, cluster),
+        addresses: all_addresses(&state, cluster),
         ca: cluster.authority.root_pem.clone(),
         certificate: issued.certificate_pem,
         key: issued.key_pem,
@@ -111,11 +112,27 @@ pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
         }
     };
     let host = remote.names.first().cloned().unwrap_or(local_host);
-    Some(if host.contains(':') {
-        format!("[{host}]:{}", remote.port)
+    Some(join_host_port(&host, remote.port))
+}
+
+fn all_addresses(state: &State, cluster: &Cluster) -> Vec<String> {
+    let Some(remote) = cluster.spec.remote_api() else {
+        return Vec::new();
+    };
+    let names = remote.names.iter().filter(|name| !name.contains('*'));
+    let managers = state.managers().map(|node| host_of(&node.addr));
+    let hosts = names.map(String::as_str).chain(managers);
+    hosts
+        .map(|host| join_host_port(host, remote.port))
+        .collect()
+}
+
+fn join_host_port(host: &str, port: u16) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
     } else {
-        format!("{host}:{}", remote.port)
-    })
+        format!("{host}:{port}")
+    }
 }
 
 fn system_time(at: Timestamp) -> SystemTime {

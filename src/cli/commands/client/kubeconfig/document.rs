@@ -160,6 +160,7 @@ contexts:
         let roles = namespaces.iter();
         let roles = roles.map(|name| ((*name).to_owned(), ClientRole::Operator));
         ClientCreated {
+            addresses: Vec::new(),
             client: Client {
                 id: ClientId::from_bits(1),
                 name: "ci".to_owned(),
