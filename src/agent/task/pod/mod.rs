@@ -59,7 +59,9 @@ pub(crate) fn owns_network(labels: &Labels) -> bool {
 /// Returns whether the agent must access the files of a mount's volume, so that the sandbox holds it.
 pub(crate) fn is_held(spec: &ServiceSpec, mount: &Mount) -> bool {
     let gets_group = fs_group(spec).is_some() && !mount.read_only;
-    mount.is_named_volume() && (gets_group || mount.sub_path().is_some())
+    // An image's `VOLUME` may become a subpath, and an export has a directory only while it is mounted.
+    let is_export = spec.is_workload() && !mount.read_only && mount.keeps_no_local_data();
+    mount.is_named_volume() && (gets_group || is_export || mount.sub_path().is_some())
 }
 
 pub(crate) fn fs_group(spec: &ServiceSpec) -> Option<u32> {

@@ -18,15 +18,11 @@ struct PodSpec {
     share_process_namespace: bool,
 }
 
-/// Returns whether the containers join the sandbox's process namespace. They do not if one mounts a
-/// subpath of a claim, because `/proc` would lead to the sandbox's mount of the whole volume.
+/// Returns whether the containers join the sandbox's process namespace.
 pub(crate) fn shares_processes(spec: &ServiceSpec) -> bool {
     let Some(workload) = spec.workload() else {
         return false;
     };
     let template: Template = serde_json::from_str(&workload.template).unwrap_or_default();
-    let mut mounts = spec
-        .container_specs()
-        .flat_map(|container| &container.mounts);
-    template.spec.share_process_namespace && mounts.all(|mount| mount.sub_path().is_none())
+    template.spec.share_process_namespace
 }

@@ -21,6 +21,8 @@ use crate::worker::container::{ContainerError, base_container, desired_container
 
 /// An unprivileged user that is within the smallest range of remapped IDs.
 const SANDBOX_USER: &str = "65535:65535";
+/// A harmless capability that containers lack by default.
+const SANDBOX_CAPABILITY: &str = "CAP_WAKE_ALARM";
 
 /// Returns a container's configuration, without its name, files and task volumes. With `sandbox`, it
 /// joins the namespaces of that container.
@@ -113,7 +115,7 @@ pub(super) fn desired_sandbox(
     kind: Sandbox,
 ) -> Result<DesiredContainer, ContainerError> {
     let main = desired_container(config, node_description, u32::MAX)?;
-    let spec = ContainerSpec {
+    let mut spec = ContainerSpec {
         image: SANDBOX_IMAGE.to_owned(),
         command: vec![SANDBOX_PROGRAM.to_owned()],
         user: SANDBOX_USER.to_owned(),
@@ -128,6 +130,12 @@ pub(super) fn desired_sandbox(
         mounts: held_volumes(config, node_description, members)?,
         ..ContainerSpec::default()
     };
+    if shares_processes(&config.spec) && !spec.mounts.is_empty() {
+        // `/proc/1/root` leads to whole volumes, of which containers may have only subpaths. The kernel
+        // closes it to processes that lack one of the sandbox's capabilities, which only root keeps.
+        spec.user = "0:0".to_owned();
+        spec.capability_add = vec![SANDBOX_CAPABILITY.to_owned()];
+    }
     let mut labels = labels(config, &spec, &config.task_name());
     labels.insert(LABEL_SANDBOX.to_owned(), kind.label().to_owned());
     let mut desired = DesiredContainer {

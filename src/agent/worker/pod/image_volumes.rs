@@ -1,4 +1,4 @@
-//! Keeps an image's `VOLUME` in the claim around it. The engine would cover that directory with an
+//! Keeps an image's `VOLUME` in the mount around it. The engine would cover that directory with an
 //! anonymous volume, whose data is not backed up and is deleted with the container.
 
 use std::fs::{self, Permissions};
@@ -9,16 +9,18 @@ use std::path::{Component, Path, PathBuf};
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::ContainerSpec;
 use swarmr_spec::container::Mount;
-use swarmr_spec::mount_options::MountOption;
+use swarmr_spec::mount_options::{MountOption, OptionGroup};
 use swarmr_state::objects::volume::VolumeSource;
 
 use super::PodWorker;
 use super::launch::LaunchError;
+use crate::task::pod::is_held;
 
 impl PodWorker {
-    /// Returns a mount with a subpath for each of the `declared` paths that is in a writable claim.
+    /// Returns a mount for each of the `declared` paths that is below a writable mount. Those with a
+    /// subpath may have to be created.
     pub(super) async fn image_volume_mounts(
-        &self,
+        &mut self,
         position: usize,
         mounts: &[Mount],
         declared: &[String],
@@ -26,24 +28,35 @@ impl PodWorker {
         if self.base.shared.storage.is_none() {
             return Ok(Vec::new());
         }
-        let requested = &self.members[position].options.volume_mounts;
+        let requested = self.members[position].options.volume_mounts.clone();
         let task_volumes: Vec<&str> = requested.iter().map(|it| it.target.as_str()).collect();
-        let runtime = &self.base.shared.runtime;
         let mut added: Vec<Mount> = Vec::new();
         for path in declared {
-            let Some(mount) = inner_mount(path, mounts, &task_volumes) else {
+            let Some(mut mount) = inner_mount(path, mounts, &task_volumes) else {
                 continue;
             };
-            let is_local_claim = if mount.is_named_volume() {
-                // A subpath needs its volume before the engine would create it.
-                let volume = EngineVolume::of_mount(&mount);
-                volume.is_plain() && runtime.create_volume(&volume).await?.is_plain()
-            } else {
-                self.is_persistent_volume(&mount.source)
-            };
-            if is_local_claim && added.iter().all(|it| it.target != mount.target) {
-                added.push(mount);
+            if added.iter().any(|it| it.target == mount.target) {
+                continue;
             }
+            if mount.is_named_volume() {
+                // A subpath needs its volume before the engine would create it.
+                let runtime = &self.base.shared.runtime;
+                let volume = runtime
+                    .create_volume(&EngineVolume::of_mount(&mount))
+                    .await?;
+                if !volume.is_plain() && !is_held(&self.config.spec, &without_sub_path(&mount)) {
+                    continue;
+                }
+            } else if mount.keeps_no_local_data() {
+                mount = inner_export(&mount);
+            } else if !mount.is_bind() {
+                continue;
+            } else if !self.is_persistent_volume(&mount.source) {
+                let action = format!("inspect the host path {}", mount.source);
+                let inspect = move || Ok(inner_host_path(mount));
+                mount = self.blocking(&action, inspect).await?;
+            }
+            added.push(mount);
         }
         Ok(added)
     }
@@ -65,7 +78,8 @@ impl PodWorker {
     ) -> Result<(), LaunchError> {
         let user: Option<u32> = spec.user.split(':').next().and_then(|it| it.parse().ok());
         for mount in &spec.mounts {
-            if added.iter().all(|it| it.target != mount.target) {
+            let mut with_sub_path = added.iter().filter(|it| it.sub_path().is_some());
+            if with_sub_path.all(|it| it.target != mount.target) {
                 continue;
             }
             let (root, _) = self.shared_confinement().await?.root;
@@ -107,6 +121,38 @@ fn inner_mount(path: &str, mounts: &[Mount], task_volumes: &[&str]) -> Option<Mo
     Some(mount)
 }
 
+fn without_sub_path(mount: &Mount) -> Mount {
+    let mut whole = mount.clone();
+    whole.remove_option(MountOption::VolumeSubpath);
+    whole
+}
+
+/// Returns `root` with the subpath of an [`inner_mount`] whose outer one has none.
+fn join_sub_path(root: &str, mount: &Mount) -> String {
+    let rest = mount.sub_path().unwrap_or_default().replace("$$", "$");
+    format!("{}/{rest}", root.trim_end_matches('/'))
+}
+
+/// Mounts the directory from the file server, as for a `subPath` of a pod's own `nfs` volume.
+fn inner_export(mount: &Mount) -> Mount {
+    let options = mount.option_map(MountOption::DriverOptions);
+    let export = options.get("device").map_or("", String::as_str);
+    let device = join_sub_path(export, mount);
+    let mut inner = without_sub_path(mount);
+    inner.insert_option(MountOption::DriverOptions, "device", &device);
+    inner
+}
+
+/// Blocks. A directory that the host already has keeps its mode, and may be a mount point.
+fn inner_host_path(mut mount: Mount) -> Mount {
+    let source = join_sub_path(&mount.source, &mount);
+    if fs::symlink_metadata(&source).is_ok_and(|found| found.is_dir()) {
+        mount.source = source;
+        mount.remove_options(OptionGroup::Volume);
+    }
+    mount
+}
+
 /// Blocks. The mode alone is not enough, because a database may insist on owning its directory.
 fn open_if_unused(directory: &Path, root: u32, owner: Option<u32>) -> io::Result<()> {
     let found = fs::metadata(directory)?;
@@ -143,5 +189,37 @@ mod tests {
             let mount = inner_mount(path, &mounts, &["/srv/cache"]);
             assert_eq!(mount.as_ref().and_then(Mount::sub_path), expected, "{path}");
         }
+    }
+
+    #[test]
+    fn a_declared_path_below_an_export_is_mounted_from_its_server() {
+        let mut export = Mount {
+            target: "/srv".to_owned(),
+            ..Mount::default()
+        };
+        export.insert_option(MountOption::DriverOptions, "device", ":/export/");
+        let inner = inner_export(&inner_mount("/srv/a$b", &[export], &[]).unwrap());
+        let options = inner.option_map(MountOption::DriverOptions);
+        assert_eq!(options["device"], ":/export/a$b");
+        assert_eq!(
+            (inner.target.as_str(), inner.sub_path()),
+            ("/srv/a$b", None)
+        );
+    }
+
+    #[test]
+    fn only_a_missing_directory_of_a_host_path_becomes_a_subpath() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("old")).unwrap();
+        let outer = [Mount {
+            source: root.path().to_str().unwrap().to_owned(),
+            target: "/srv".to_owned(),
+            ..Mount::default()
+        }];
+        let inner = |path| inner_host_path(inner_mount(path, &outer, &[]).unwrap());
+        assert_eq!(inner("/srv/new").sub_path(), Some("new"));
+        let old = inner("/srv/old");
+        assert_eq!(old.sub_path(), None);
+        assert_eq!(Path::new(&old.source), root.path().join("old"));
     }
 }

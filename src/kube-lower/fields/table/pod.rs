@@ -34,8 +34,7 @@ pub(super) const TYPES: &[Type] = &[
         note("nodeName", "taints and cordoning still apply"),
         note("nodeSelector", "values are compared ignoring case, and an empty value matches every node that has the label"),
         warn("hostnameOverride setHostnameAsFQDN", Set, "the host name is always the short one"),
-        warn("shareProcessNamespace", Test("in a pod that mounts a `subPath` of a claim", shares_with_sub_path),
-            "each container has its own process namespace, and cannot signal the others"),
+        note("shareProcessNamespace", "a container with `SYS_PTRACE` can read all of a claim whose `subPath` the pod mounts"),
         refuse("containers initContainers", Test("GPUs or other extended resources outside the first of `containers`", has_misplaced_devices),
             "only the pod's first container can have GPUs and extended resources; list that container first"),
         refuse("containers", Test("with a `restartPolicy`", has_own_restart_policy), OWN_RESTART_POLICY),
@@ -125,23 +124,6 @@ fn has_expanded_host_path(site: &FieldContext<'_>) -> bool {
     let paths = Vec::from_iter(paths.map(|it| it.name()));
     let mut mounts = pod.all_containers().flat_map(|it| it.volume_mounts());
     mounts.any(|it| !it.sub_path_expr().is_empty() && paths.contains(&it.name()))
-}
-
-fn shares_with_sub_path(site: &FieldContext<'_>) -> bool {
-    let pod = k8s::PodSpec::new(site.parent);
-    // A name without a volume is that of a StatefulSet's claim template.
-    let is_claim = |name: &str| {
-        let volume = pod.volumes().find(|volume| volume.name() == name);
-        volume.is_none_or(|volume| volume.persistent_volume_claim().is_set())
-    };
-    let mut mounts = pod
-        .all_containers()
-        .flat_map(|container| container.volume_mounts());
-    site.value.as_bool() == Some(true)
-        && mounts.any(|mount| {
-            let is_whole = mount.sub_path().is_empty() && mount.sub_path_expr().is_empty();
-            !is_whole && is_claim(mount.name())
-        })
 }
 
 fn has_alternatives(site: &FieldContext<'_>) -> bool {

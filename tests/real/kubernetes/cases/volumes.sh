@@ -63,6 +63,27 @@ restart declared
 says '^1000$' inside deploy/declared 'test -e /data/rows/file && stat -c %u /data/rows'
 kubectl delete deploy declared >/dev/null
 
+# The same holds below a pod's own hostPath.
+on_host="{apiVersion: v1, kind: Pod, metadata: {name: on-host}, spec: {nodeName: h2, terminationGracePeriodSeconds: 0,
+    securityContext: {runAsUser: 1000}, volumes: [{name: data, hostPath: {path: /run/case-declared}}],
+    containers: [{name: app, image: 'declared:1', command: [sleep, '3600'], volumeMounts: [{name: data, mountPath: /data}]}]}}"
+for command in 'touch /data/rows/file' 'test -e /data/rows/file'; do
+    apply_flow "$on_host"
+    ready pod/on-host
+    inside pod/on-host "$command"
+    kubectl delete pod on-host >/dev/null
+done
+
+# Containers with subpaths share their processes, which lead to no other part of the claim.
+apply_flow "{apiVersion: v1, kind: Pod, metadata: {name: shared}, spec: {shareProcessNamespace: true,
+    terminationGracePeriodSeconds: 0, volumes: [{name: data, persistentVolumeClaim: {claimName: declared}}], containers: [
+    {name: root, image: 'curl:1', command: [sleep, '3600'], securityContext: {runAsUser: 0}, volumeMounts: [$part]},
+    {name: other, image: 'curl:1', command: [sleep, '3601']}]}}"
+ready pod/shared
+says 'sleep.3601' kubectl exec shared -c root -- sh -c 'cat /proc/[0-9]*/cmdline | tr "\0" " "'
+says 'Permission denied' kubectl exec shared -c root -- sh -c 'ls /proc/1/root/volumes 2>&1 || true'
+kubectl delete pod shared >/dev/null
+
 # A hostPath volume that comes last is used, stays on its node, and ignores fsGroup.
 workload host 'fsGroup: 2000' "$part"
 claim host 'storageClassName: manual'
