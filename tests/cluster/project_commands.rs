@@ -319,11 +319,87 @@ fn a_deployment_names_the_one_shot_services_that_it_does_not_await() -> Result<(
     let is_named = |name: &str| {
         output
             .stderr
-            .contains(&format!("only for service shop_{name}"))
+            .contains(&format!("while service shop_{name} is running"))
     };
     assert!(
         output.succeeded() && is_named("seed") && !is_named("job"),
         "{output}"
+    );
+    Ok(())
+}
+
+/// Deploys a stack whose services have a short monitor time.
+fn deploy_services(node: &LocalNode, folder: &Path, mut services: Value) -> Result<Output> {
+    for service in services.as_object_mut().context("no map")?.values_mut() {
+        service["deploy"] =
+            json!({"update_config": {"monitor": "100ms", "failure_action": "rollback"}});
+    }
+    let file = json!({"name": "shop", "services": services, "volumes": {"static": {}}});
+    fs::write(folder.join("compose.yaml"), file.to_string())?;
+    in_project(node, folder, "deploy --resolve-image never")
+}
+
+#[test]
+fn a_release_fails_with_a_one_shot_service_that_nothing_awaits() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    for (image, code) in [("completes-after-2:1", 0), ("fails-after-3:2", 10)] {
+        let services = json!({"seed": {"image": image, "restart": "no"}});
+        let output = deploy_services(&local[0], folder.path(), services)?;
+        assert_eq!(output.code, Some(code), "{output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_worker_that_is_never_restarted_holds_up_no_later_release() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let mut outputs = Vec::new();
+    for (image, restart) in [("worker:1", "always"), ("worker:2", "no")] {
+        let services = json!({"worker": {"image": image, "restart": restart}});
+        outputs.push(deploy_services(&local[0], folder.path(), services)?);
+    }
+    let last = &outputs[1];
+    assert!(
+        last.succeeded() && !last.stderr.contains("to exit"),
+        "{last}"
+    );
+    Ok(())
+}
+
+#[test]
+fn rollbacks_generate_the_files_that_servers_only_read() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line)?.ok();
+    let deploy = |web: &str, version: u32| {
+        let after_assets = json!({"assets": {"condition": "service_completed_successfully"}});
+        let services = json!({
+            "assets": {"image": format!("once:{version}"), "volumes": ["static:/static"]},
+            "web": {"image": format!("{web}:{version}"), "volumes": ["static:/static:ro"], "depends_on": after_assets},
+        });
+        deploy_services(&local[0], folder.path(), services)
+    };
+    let last_run = || -> Result<String> {
+        let tasks = swarmr("service ps --format {{.Image}},{{.CurrentState}} shop_assets")?;
+        Ok(tasks.lines().next().unwrap_or_default().to_owned())
+    };
+    deploy("web", 1)?.ok()?;
+    deploy("web", 2)?.ok()?;
+    swarmr("rollback")?;
+    assert!(
+        last_run()?.starts_with("once:1,Complete"),
+        "{}",
+        last_run()?
+    );
+
+    let failed = deploy("broken", 3)?;
+    assert_eq!(failed.code, Some(8), "{failed}");
+    assert!(
+        last_run()?.starts_with("once:1,Complete"),
+        "{}",
+        last_run()?
     );
     Ok(())
 }

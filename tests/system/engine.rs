@@ -162,6 +162,18 @@ impl Engine {
         Ok(listed.iter().map(container).collect())
     }
 
+    pub(super) fn runs_task(self, host: &Host, task: &str) -> Result<bool> {
+        if self == Self::Fake {
+            return Ok(fake_state(host)?.containers.values().any(|it| {
+                it.labels.get(TASK_LABEL).is_some_and(|id| id == task)
+                    && it.phase.get("Running").is_some()
+            }));
+        }
+        let filters = json!({"label": [format!("{TASK_LABEL}={task}")]});
+        let path = format!("/containers/json?filters={filters}");
+        Ok(!list(&host.engine()?, &path)?.is_empty())
+    }
+
     /// Writes `rows` through a container, and returns all rows that it sees. After an error, the rows
     /// may or may not have been written.
     pub(super) fn write_and_read(

@@ -97,6 +97,12 @@ fn extended_a_clean_exit_or_an_indirect_migration_fails_a_release() {
 }
 
 #[test]
+fn extended_a_slow_one_shot_service_fails_its_release() {
+    let steps = parse_script("ShipFailingOneShot").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
 fn extended_replicas_and_renamed_services_see_the_same_files() {
     let steps = parse_script("DeployShared; RenameWriter; RestoreShared h2").unwrap();
     assert!(Harness::new(Engine::Fake).passes("the script", &steps));

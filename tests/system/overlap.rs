@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use swarmr_api_types::release::{ReleaseStatus, StackRelease};
 use testhosts::{IMAGE_POSTGRES, Output, eventually};
@@ -178,9 +178,16 @@ impl Run {
             }
             for service in ["web", "worker"].map(|name| format!("{stack}_{name}")) {
                 eventually(&format!("{service} runs"), WAIT_LIMIT, || {
-                    let count = running(&api, &service)?.len();
-                    ensure!(count == 1, "it has {count} tasks");
-                    Ok(())
+                    let tasks = running(&api, &service)?;
+                    ensure!(tasks.len() == 1, "it has {} tasks", tasks.len());
+                    // Its node may not have reported yet that it died with its engine.
+                    let id = text(&tasks[0], "/ID");
+                    for host in self.cluster.hosts.iter() {
+                        if self.cluster.engine.runs_task(host, &id)? {
+                            return Ok(());
+                        }
+                    }
+                    bail!("no engine runs task {id}")
                 })
                 .context(Violation::NotConverged)?;
             }

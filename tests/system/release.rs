@@ -44,6 +44,8 @@ pub(super) enum ReleaseKind {
     Chain,
     /// The same, and the first migration fails.
     FailingChain,
+    /// A service that is never restarted, and that nothing awaits, fails long after the others have started.
+    FailingOneShot,
 }
 
 impl ReleaseKind {
@@ -81,7 +83,8 @@ impl ReleaseKind {
             | Self::FailingMigration
             | Self::CrashingWorker
             | Self::Chain
-            | Self::FailingChain => ("site", serve(80)),
+            | Self::FailingChain
+            | Self::FailingOneShot => ("site", serve(80)),
             Self::CleanExit => ("once", "true".to_owned()),
             Self::Moved => ("site", serve(81)),
             Self::MissingImage => ("missing", serve(80)),
@@ -140,6 +143,11 @@ impl ReleaseKind {
         }
         if self == Self::HandedOver {
             file["services"]["web"] = service("site", "sleep 9999", number);
+        }
+        if self == Self::FailingOneShot {
+            let mut seed = service("fails-after-20", "sleep 20; exit 1", number);
+            seed["restart"] = json!("no");
+            file["services"]["seed"] = seed;
         }
         if self == Self::CrashingWorker {
             let mut worker = service("fleeting", "sleep 3; exit 1", number);

@@ -270,6 +270,7 @@ impl Run {
             ShipHandedOver => self.deploy_releases(&[ReleaseKind::HandedOver]),
             ShipCleanExit => self.deploy_releases(&[ReleaseKind::CleanExit]),
             ShipFailingChain => self.deploy_releases(&[ReleaseKind::FailingChain]),
+            ShipFailingOneShot => self.deploy_releases(&[ReleaseKind::FailingOneShot]),
             ShipTwoBad => {
                 self.deploy_releases(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage])
             }

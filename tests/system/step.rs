@@ -100,6 +100,7 @@ actions! {
     ShipHandedOver: Cluster, 3;
     ShipCleanExit: Cluster, 2;
     ShipFailingChain: Cluster, 2;
+    ShipFailingOneShot: Cluster, 2;
     /// A release on the wrong port, and one with a missing image before the first has failed.
     ShipTwoBad: Cluster, 1;
     /// These deploy two stacks from one file; see [`Rival`](super::overlap::Rival).
@@ -260,8 +261,10 @@ impl Action {
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
-            ShipRenamed | ShipHandedOver | ShipCleanExit | ShipFailingChain | DeployShared
-            | RestoreShared | RenameWriter | EmptySibling => seed.is_multiple_of(7),
+            ShipRenamed | ShipHandedOver | ShipCleanExit | ShipFailingChain
+            | ShipFailingOneShot | DeployShared | RestoreShared | RenameWriter | EmptySibling => {
+                seed.is_multiple_of(7)
+            }
             DeleteBridge | FlushAddresses | FlushRoutes | FlushFirewall => {
                 matches!(engine, Engine::Docker) && seed.is_multiple_of(7)
             }

@@ -160,6 +160,9 @@ impl Runtime for FakeRuntime {
         } else if let Some(seconds) = found.number_after("completes-after-") {
             let delay = Duration::from_secs(seconds.into());
             tokio::spawn(self.clone().exit_after_delay(id, task, delay, 0));
+        } else if let Some(seconds) = found.number_after("fails-after-") {
+            let delay = Duration::from_secs(seconds.into());
+            tokio::spawn(self.clone().exit_after_delay(id, task, delay, 1));
         }
         Ok(())
     }

@@ -10,6 +10,7 @@
 //! | `once` | exits with 0 as soon as it is started |
 //! | `fleeting` | exits with 1 after three seconds |
 //! | `completes-after-SECONDS` | exits with 0 after that time |
+//! | `fails-after-SECONDS` | exits with 1 after that time |
 //! | `forever` | keeps running, even where Kubernetes expects it to complete |
 //! | `as-root`, `as-nobody` | uses an image with that user, instead of 65532 |
 //! | `unstartable` | cannot be started |

@@ -25,20 +25,57 @@ impl State {
             if self.service(old.id).is_some() {
                 continue;
             }
+            let Some(stack) = old.spec.stack() else {
+                continue;
+            };
             for (network, address) in old.endpoint.all_addresses() {
-                if let Some(offset) = self.free_offset(network, address)
-                    && let Some(mut successor) = self.successor_on(network, old).cloned()
+                self.pass_on(index, stack, (network, address), &aliases_on(network, old));
+            }
+        }
+    }
+
+    /// Passes on the virtual IPs of services that earlier releases have removed. A user who forgot the
+    /// alias in a rename adds it afterwards.
+    pub(crate) fn inherit_former_addresses(&mut self, index: u64, stack: &str) {
+        let prefix = format!("{stack}_");
+        let networks: BTreeSet<NetworkId> = self
+            .stack_services(stack)
+            .flat_map(|service| service.endpoint.virtual_addresses.keys().copied())
+            .collect();
+        for id in networks {
+            let Some(network) = self.network(id).cloned() else {
+                continue;
+            };
+            for (offset, name) in &network.former_services {
+                if let Some(alias) = name.strip_prefix(&prefix)
+                    && self.service_named(name).is_none()
+                    && let Some(address) = network.subnet.host(*offset)
                 {
-                    let holder = Holder::Service(successor.id);
-                    self.change_network(network, |network| network.allocate_at(offset, holder));
-                    successor
-                        .endpoint
-                        .inherited_addresses
-                        .push((network, address));
-                    self.prune_inherited_addresses(&mut successor.endpoint);
-                    self.put_service(index, successor);
+                    let aliases = [alias.to_ascii_lowercase()].into();
+                    self.pass_on(index, stack, (id, address), &aliases);
                 }
             }
+        }
+    }
+
+    fn pass_on(
+        &mut self,
+        index: u64,
+        stack: &str,
+        (network, address): (NetworkId, Ipv4Addr),
+        aliases: &BTreeSet<String>,
+    ) {
+        if let Some(offset) = self.free_offset(network, address)
+            && let Some(mut successor) = self.successor_on(network, stack, aliases).cloned()
+        {
+            let holder = Holder::Service(successor.id);
+            self.change_network(network, |network| network.allocate_at(offset, holder));
+            successor
+                .endpoint
+                .inherited_addresses
+                .push((network, address));
+            self.prune_inherited_addresses(&mut successor.endpoint);
+            self.put_service(index, successor);
         }
     }
 
@@ -50,13 +87,17 @@ impl State {
             .filter(|offset| !network.held.contains_key(offset))
     }
 
-    /// Returns the newest service of the same stack that has a virtual IP and one of the aliases of `old`.
-    fn successor_on<'a>(&'a self, network: NetworkId, old: &'a Service) -> Option<&'a Service> {
-        let names = aliases_on(network, old);
-        self.stack_services(old.spec.stack()?)
+    /// Returns the stack's newest service that has a virtual IP and one of `aliases`.
+    fn successor_on<'a>(
+        &'a self,
+        network: NetworkId,
+        stack: &'a str,
+        aliases: &BTreeSet<String>,
+    ) -> Option<&'a Service> {
+        self.stack_services(stack)
             .filter(|service| service.endpoint.virtual_addresses.contains_key(&network))
             .filter(|service| !self.runs_once(service) && !service.spec.mode.is_job())
-            .filter(|service| !aliases_on(network, service).is_disjoint(&names))
+            .filter(|service| !aliases_on(network, service).is_disjoint(aliases))
             .max_by_key(|service| (service.meta.created_at, service.id))
             .map(|service| &**service)
     }

@@ -7,7 +7,7 @@ use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
 
 use super::job::{Job, Outcome};
-use super::migration::can_complete;
+use super::migration::{can_complete, may_run_once};
 use super::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
 use super::service::{Hold, Rollout, Service};
 use super::task::{DesiredState, Slot, Task, TaskState, Waiting};
@@ -21,6 +21,10 @@ const LONGEST_STARTUP: Nanos = Nanos::from_secs(60);
 const LONGEST_DETACH: Nanos = Nanos::from_secs(5);
 /// How much longer than its predecessor a task may take to start on top of an updated dependency.
 const RECOVERY_GRACE: Nanos = Nanos::from_secs(45);
+/// How long a release waits to see whether a service that is never restarted exits.
+const ONE_SHOT_WAIT: Nanos = Nanos::from_secs(60);
+/// The same for one that has completed before.
+const KNOWN_ONE_SHOT_WAIT: Nanos = Nanos::from_secs(600);
 /// How long the report of a task's exit may take to arrive.
 const REPORT_LATENCY: Nanos = Nanos(500_000_000);
 
@@ -119,6 +123,11 @@ impl State {
                 };
                 if let Some(failure) = assessor.broken_by_dependency(it, &updated) {
                     *it = failure;
+                } else if it.is_converged()
+                    && progress.changed.contains(&it.service.id)
+                    && let Some(running) = assessor.running_one_shot()
+                {
+                    *it = running;
                 }
             }
         }
@@ -380,6 +389,48 @@ impl<'a> Assessor<'a> {
                 Some(task),
             )
         }
+    }
+
+    /// Detects a task that will probably exit, so that its exit code decides the release. The wait is
+    /// limited, because a worker may have the same spec.
+    fn running_one_shot(&self) -> Option<Convergence<'a>> {
+        let service = self.service;
+        let is_awaited = self.state.dependents_of(service.name()).next().is_some();
+        if is_awaited || !may_run_once(&service.spec) {
+            return None;
+        }
+        let wait = match self.previous_run() {
+            Some(task) if task.status.state == TaskState::Complete && task.ended_by_itself() => {
+                KNOWN_ONE_SHOT_WAIT
+            }
+            Some(task) if !task.ended_by_itself() => return None,
+            _ => ONE_SHOT_WAIT,
+        };
+        let task = self.tasks().find(|task| {
+            task.meta.created_at >= self.since
+                && task.is_serving()
+                && task.running_since.is_some_and(|at| self.now < at + wait)
+        })?;
+        let detail = format!(
+            "it is never restarted, so the release waits up to {wait} for it to exit, and then takes it \
+             for a worker"
+        );
+        Some(self.result(Phase::Progressing, &detail, Some(task)))
+    }
+
+    /// Returns the last task from before the release that has run the same command.
+    fn previous_run(&self) -> Option<&'a Task> {
+        let current = &self.service.spec.task_template.container_spec;
+        let has_same_command = |task: &&Task| {
+            self.service.spec_at(task.spec_version).is_some_and(|spec| {
+                let earlier = &spec.task_template.container_spec;
+                earlier.command == current.command && earlier.args == current.args
+            })
+        };
+        self.tasks()
+            .filter(|task| task.meta.created_at < self.since && task.running_since.is_some())
+            .filter(has_same_command)
+            .max_by_key(|task| task.meta.created_at)
     }
 
     /// Returns whether an exit with 0 is a success. For a server it is not, whatever its restart policy is.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::container::Mount;
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
 
@@ -15,6 +16,40 @@ use crate::{Feature, State};
 pub fn can_complete(spec: &ServiceSpec) -> bool {
     let policy = spec.task_template.restart_policy.as_ref();
     spec.mode.is_job() || policy.is_some_and(|it| it.condition() != RestartCondition::Any)
+}
+
+/// Returns whether a service that is not declared as a job looks like one: it is never restarted, and
+/// has neither clients nor a health check.
+pub fn may_run_once(spec: &ServiceSpec) -> bool {
+    let policy = spec.task_template.restart_policy.as_ref();
+    let check = spec.task_template.container_spec.healthcheck.as_ref();
+    policy.is_some_and(|policy| policy.condition() == RestartCondition::None)
+        && !spec.mode.is_job()
+        && !spec.has_routes()
+        && spec.ports().is_empty()
+        && check.is_none_or(|check| check.test.first().is_none_or(|kind| kind == "NONE"))
+}
+
+/// Returns whether a service that runs once only generates files for others, as `collectstatic` does.
+/// It depends on no database, and its volumes hold none, because `others` only read them. The files must
+/// match the code, so a rollback runs it.
+pub fn generates_files<'a>(
+    spec: &ServiceSpec,
+    others: impl Iterator<Item = &'a ServiceSpec> + Clone,
+) -> bool {
+    let is_only_read = |volume: &Mount| {
+        let mut mounts = others
+            .clone()
+            .filter(|other| other.name != spec.name)
+            .flat_map(ServiceSpec::named_volumes)
+            .filter(|mount| mount.source == volume.source)
+            .peekable();
+        mounts.peek().is_some() && mounts.all(|mount| mount.read_only)
+    };
+    let mut written = spec.mounts().filter(|mount| !mount.read_only).peekable();
+    spec.swarmr.iter().all(|it| it.depends_on.is_empty())
+        && written.peek().is_some()
+        && written.all(|mount| mount.is_named_volume() && is_only_read(mount))
 }
 
 /// Returns whether `spec` is a job without a schedule, or one of `others` waits for its completion.
@@ -50,6 +85,14 @@ impl State {
         let dependents = self.dependents_of(service.name());
         let specs = dependents.filter_map(|id| Some(&*self.service(id)?.spec));
         !service.spec.is_workload() && runs_once(&service.spec, specs)
+    }
+
+    /// Returns whether a service runs once, and may change data in ways that an earlier release cannot repeat.
+    pub(crate) fn is_skipped_by_rollbacks(&self, service: &Service) -> bool {
+        let stack = service.spec.stack().into_iter();
+        let members = stack.flat_map(|stack| self.stack_services(stack));
+        let specs = Vec::from_iter(members.map(|member| &*member.spec));
+        self.runs_once(service) && !generates_files(&service.spec, specs.iter().copied())
     }
 
     /// Returns the tasks that must be left to finish, if the service is a migration.

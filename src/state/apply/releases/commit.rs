@@ -99,14 +99,14 @@ impl State {
             }
         }
         next.inherit_addresses(index, self.stack_services(stack));
+        next.inherit_former_addresses(index, stack);
         next.releases.extend(history.map(|it| (stack.clone(), it)));
         let mut skipped = progress.obsolete_migrations.clone();
         if commit.skips_migrations {
-            skipped.extend(
-                written
-                    .iter()
-                    .filter(|id| next.service(**id).is_some_and(|it| next.runs_once(it))),
-            );
+            skipped.extend(written.iter().filter(|id| {
+                next.service(**id)
+                    .is_some_and(|it| next.is_skipped_by_rollbacks(it))
+            }));
         }
         for id in skipped {
             next.skip_migration(index, at, id);

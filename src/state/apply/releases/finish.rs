@@ -175,7 +175,10 @@ impl State {
             changed.insert(self.restore_service(index, at, release, service)?);
         }
         for id in &changed {
-            if self.service(*id).is_some_and(|it| self.runs_once(it)) {
+            if self
+                .service(*id)
+                .is_some_and(|it| self.is_skipped_by_rollbacks(it))
+            {
                 self.skip_migration(index, at, *id);
             }
         }

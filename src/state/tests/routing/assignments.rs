@@ -509,6 +509,23 @@ fn a_renamed_service_inherits_the_virtual_address_if_it_keeps_an_alias() {
 }
 
 #[test]
+fn the_old_name_as_an_alias_brings_back_its_virtual_address_in_a_later_release() {
+    let mut cluster = CheckedCluster::with_backend();
+    let old = cluster.virtual_addresses("shop_api1");
+    let removals = vec![StackObject::Service(service(1))];
+    begin_release(&mut cluster.log, vec![create_backend(2, "other")], removals);
+    finish_release(&mut cluster.log, ReleaseVerdict::Converged);
+    assert!(cluster.virtual_addresses("shop_api2").is_disjoint(&old));
+
+    begin_release(
+        &mut cluster.log,
+        vec![create_backend(3, "api1")],
+        Vec::new(),
+    );
+    assert!(cluster.virtual_addresses("shop_api3").is_superset(&old));
+}
+
+#[test]
 fn a_rolled_back_rename_keeps_both_virtual_addresses() {
     let mut cluster = CheckedCluster::with_backend();
     let old = cluster.virtual_addresses("shop_api1");

@@ -1,8 +1,7 @@
 //! Which migrations are safe to run. An older one than the last may refuse or damage the schema.
 
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::policy::RestartCondition;
-use swarmr_state::objects::migration::runs_once;
+use swarmr_state::objects::migration::{generates_files, may_run_once, runs_once};
 use swarmr_state::objects::release::Release;
 use swarmr_state::objects::task::TaskState;
 
@@ -11,20 +10,19 @@ use super::Planner;
 impl Planner<'_> {
     pub(super) fn has_outdated_migration(&self, target: &Release) -> bool {
         let specs = || target.services.iter().map(|service| &*service.spec);
-        specs().any(|spec| runs_once(spec, specs()) && !self.is_current_migration(spec))
+        specs().any(|spec| {
+            runs_once(spec, specs())
+                && !generates_files(spec, specs())
+                && !self.is_current_migration(spec)
+        })
     }
 
-    /// A service that is never restarted may be a worker, so a release cannot wait for it to exit.
+    /// A service that is never restarted may be a worker, so a release cannot wait for it without a limit.
     pub(super) fn note_unawaited(&mut self, spec: &ServiceSpec) {
-        let policy = spec.task_template.restart_policy.as_ref();
-        if policy.is_some_and(|policy| policy.condition() == RestartCondition::None)
-            && !spec.mode.is_job()
-            && !spec.has_routes()
-            && spec.ports().is_empty()
-        {
+        if may_run_once(spec) {
             self.preview.notes.push(format!(
-                "the release waits only for service {} to start; if it must complete, set deploy.mode: \
-                 replicated-job",
+                "the release can succeed while service {} is running; if it must complete, set \
+                 deploy.mode: replicated-job",
                 spec.name
             ));
         }

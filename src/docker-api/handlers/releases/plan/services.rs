@@ -12,7 +12,7 @@ use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec, validate};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::objects::convergence::Phase;
-use swarmr_state::objects::migration::{can_complete, runs_once};
+use swarmr_state::objects::migration::{can_complete, generates_files, runs_once};
 use swarmr_state::{Op, RegistryAuth, Service};
 
 use super::Planner;
@@ -42,7 +42,8 @@ impl Planner<'_> {
             let login = logins
                 .get(&spec.name)
                 .and_then(|it| decode_login(it, image));
-            let is_migration = runs_once(spec, specs.iter());
+            let is_one_shot = runs_once(spec, specs.iter());
+            let is_migration = is_one_shot && !generates_files(spec, specs.iter());
             let stored = self
                 .state
                 .service_named(&spec.name)
@@ -56,10 +57,10 @@ impl Planner<'_> {
                     self.create_service(id, spec, login).map(|()| true)
                 }
             }?;
-            if starts_tasks && !is_migration {
+            if starts_tasks && !is_one_shot {
                 self.note_unawaited(spec);
             } else if starts_tasks {
-                let what = if self.skips_migrations {
+                let what = if is_migration && self.skips_migrations {
                     self.note_newer_volumes(spec, specs);
                     "does not run in a rollback"
                 } else {
