@@ -49,6 +49,9 @@ pub struct OfferedSnapshot {
 pub struct ReplicatedVolume {
     /// The identity in the source's record of its copy.
     pub identity: Option<u64>,
+    /// The log index of the source's binding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound_at: Option<u64>,
     pub namespace: Option<NamespaceIdentity>,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,

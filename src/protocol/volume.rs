@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use swarmr_spec::TaskId;
 use swarmr_spec::protection::SnapshotCommand;
+use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::objects::protection::RepositoryAccess;
 use swarmr_state::objects::volume::Pass;
 
@@ -145,6 +145,11 @@ pub enum ArchiveMessage {
         is_healthy: bool,
         /// Why the command failed.
         error: Option<String>,
+    },
+    /// Asks whether a failover could promote a replica. The node sends `End`, or a `Conflict` if not.
+    CheckReplica {
+        volumes: Vec<String>,
+        snapshot_at: Timestamp,
     },
 }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::budget::Budget;
+use crate::entry::Time;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
@@ -128,22 +129,50 @@ pub(crate) fn data_bytes(root: &Inode, proceed: &mut dyn FnMut() -> Result<()>) 
     Ok(total)
 }
 
-/// The size of a tree, which is the same for a copy on any file system.
+/// The size and age of a tree, which are the same for a copy on any file system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeSize {
     /// The root and all directory entries below it.
     pub entries: u64,
     /// The total length of the regular files, including holes and counting hard links once.
     pub bytes: u64,
+    /// The wrapping sum of those files' modification times in nanoseconds, which any write changes.
+    /// `None` in a record that lacks it.
+    #[serde(default)]
+    pub modified: Option<u64>,
+}
+
+impl TreeSize {
+    pub(crate) const EMPTY: Self = Self {
+        entries: 0,
+        bytes: 0,
+        modified: Some(0),
+    };
+
+    pub(crate) fn add_file(&mut self, bytes: u64, modified: Time) {
+        self.bytes = self.bytes.saturating_add(bytes);
+        if let Some(sum) = self
+            .modified
+            .as_mut()
+            .filter(|_| !modified.may_be_clamped())
+        {
+            *sum = sum.wrapping_add_signed(modified.seconds * 1_000_000_000 + modified.nanos);
+        }
+    }
 }
 
 /// Measures a tree without reading its files.
 pub fn tree_size(root: &Path) -> Result<TreeSize> {
-    let mut size = TreeSize::default();
+    let mut size = TreeSize::EMPTY;
     walk(&Inode::root(root)?, &mut |visit| {
         size.entries += 1;
-        if visit.link_to.is_none() && visit.inode.stat.is_file() {
-            size.bytes = size.bytes.saturating_add(visit.inode.stat.len());
+        let stat = &visit.inode.stat;
+        if visit.link_to.is_none() && stat.is_file() {
+            let modified = Time {
+                seconds: stat.mtime(),
+                nanos: stat.mtime_nsec(),
+            };
+            size.add_file(stat.len(), modified);
         }
         Ok(())
     })?;

@@ -545,8 +545,8 @@ fn extended_the_lost_volumes_of_a_task_are_restored_to_one_node_and_one_time() {
 fn extended_a_restore_of_one_volume_explains_how_to_restore_its_siblings_too() {
     let local = cluster(1, 1).unwrap();
     let manager = &local[0];
-    let volumes = ["rows", "wal"];
-    let mounts = "--mount src=rows,dst=/rows --mount src=wal,dst=/wal";
+    let volumes = ["rows", "more"];
+    let mounts = "--mount src=rows,dst=/rows --mount src=more,dst=/uploads";
     run(manager, &format!("service create --name db {mounts} db:1"));
     let write = |content: &str| {
         for volume in volumes {
@@ -559,15 +559,25 @@ fn extended_a_restore_of_one_volume_explains_how_to_restore_its_siblings_too() {
     let _offsite = Offsite::create(manager);
     run(manager, &format!("update --backup {ON_REQUEST}"));
     wait_for_first_backup(&local, "rows");
-    wait_for_first_backup(&local, "wal");
+    wait_for_first_backup(&local, "more");
     write("mistake");
 
     let alone = swarmr(manager, &restore("rows"));
     assert!(
-        alone.succeeded() && alone.stderr.contains("warning: db also mounts wal"),
+        alone.succeeded() && alone.stderr.contains("warning: db also mounts more"),
         "{alone}"
     );
     assert_eq!(read(), ["first", "mistake"]);
+
+    // A write-ahead log is never independent.
+    run(
+        manager,
+        "service update --mount-rm /uploads --mount-add src=more,dst=/pg_wal db",
+    );
+    write("mistake");
+    let alone = swarmr(manager, &restore("rows"));
+    assert_eq!(alone.code, Some(4), "{alone}");
+    assert_eq!(read(), ["mistake", "mistake"]);
 
     let mut quoted = alone.stderr.split('`');
     let time = quoted.find(|it| it.starts_with("--time")).unwrap();

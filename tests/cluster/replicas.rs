@@ -44,7 +44,12 @@ struct Pair {
 
 impl Pair {
     fn run(test: impl FnOnce(&Self) -> Result<()>) {
-        let hosts = Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
+        Self::run_on(2, test);
+    }
+
+    /// The hosts after the first two are further workers.
+    fn run_on(hosts: u8, test: impl FnOnce(&Self) -> Result<()>) {
+        let hosts = Hosts::new(&Setup::swarmr(hosts, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
         let pair = Self { hosts };
         let result = pair.form().and_then(|()| test(&pair));
         if result.is_err() {
@@ -61,7 +66,9 @@ impl Pair {
         self.sh(&format!("swarmr init --advertise-addr {address}"))?;
         let token = self.sh("swarmr join-token -q worker")?;
         let join = ["join", "--token", &token, &format!("{address}:2377")];
-        self.worker().swarmr(&join)?.ok()?;
+        for worker in self.hosts.iter().skip(1) {
+            worker.swarmr(&join)?.ok()?;
+        }
         self.wait_for_worker("Ready")
     }
 
@@ -265,24 +272,100 @@ fn the_volumes_of_a_task_fail_over_together_and_the_returning_node_keeps_its_wri
 }
 
 #[test]
-fn a_failover_to_a_truncated_replica_fails_and_can_be_undone() {
+fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
     Pair::run(|pair| {
         pair.create_database(&format!("--volume-replicate rows:{ON_REQUEST}"))?;
+        let task = pair.sh("swarmr service ps -q db")?;
+        let file = format!("$(find {STATE_DIR} -path '*/volumes/rows/first')");
+        for (damage, reason) in [
+            ("truncate --size 1", "4 of its bytes"),
+            ("printf FIRST | tee", "files of rows have changed"),
+        ] {
+            pair.sync("rows")?;
+            pair.sh(&format!("{damage} {file}"))?;
+            let error = pair.fails("swarmr volume failover --yes --force rows", 4)?;
+            ensure!(error.contains(reason), "{error}");
+        }
+        ensure!(pair.sh("swarmr service ps -q db")? == task);
+
+        pair.sync("rows")?;
+        pair.fail_over("--force rows")?;
+        pair.wait_for_task("db", pair.manager())?;
+        check_rows(pair.manager(), "rows", &["first"])
+    });
+}
+
+#[test]
+fn extended_an_automatic_failover_to_a_truncated_replica_can_be_undone() {
+    Pair::run(|pair| {
+        pair.create_database(&format!(
+            "--strict-single --volume-replicate rows:{ON_REQUEST},auto-failover=2h"
+        ))?;
         pair.sync("rows")?;
         pair.sh(&format!(
             "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
         ))?;
-        let error = pair.fails(
-            "swarmr volume failover --yes --force --wait-timeout 60s rows",
-            1,
-        )?;
-        ensure!(error.contains("swarmr volume bind"), "{error}");
-        let status = pair.manager().sh("swarmr status")?;
-        ensure!(status.stdout.contains("4 of its bytes"), "{status}");
+        pair.worker().link_down()?;
+        eventually("the status has the cause", 3 * WAIT_LIMIT, || {
+            let status = pair.manager().sh("swarmr status")?;
+            ensure!(status.stdout.contains("4 of its bytes"), "{status}");
+            Ok(())
+        })?;
 
+        pair.worker().link_up()?;
+        pair.wait_for_worker("Ready")?;
         pair.sh("swarmr volume bind rows h2")?;
         pair.wait_for_task("db", pair.worker())?;
         check_rows(pair.worker(), "rows", &["first"])
+    });
+}
+
+#[test]
+fn a_restored_cluster_does_not_prefer_its_old_copy_to_a_later_replica() {
+    Pair::run_on(3, |pair| {
+        let (manager, holder) = (pair.manager(), &pair.hosts[2]);
+        pair.create_database("--volume-replicate rows:every=1h,copies=2,max-pause=20s")?;
+        eventually("both replicas exist", WAIT_LIMIT, || pair.sync("rows"))?;
+        let folder = tempfile::tempdir()?;
+        let files = folder.path().display();
+        pair.sh(&format!(
+            "cd {files} && swarmr backup key >key && swarmr backup create --key-file key state"
+        ))?;
+
+        // The worker never learns that its copy is outdated.
+        pair.worker().kill_daemon()?;
+        pair.fail_over("--force --node h1 rows")?;
+        wait_for_container(manager)?;
+        write(manager, "rows", "later")?;
+        eventually("the replica has the later row", WAIT_LIMIT, || {
+            pair.sh("swarmr volume sync --detach rows")?;
+            let find = format!("find {STATE_DIR} -path '*/volumes/rows/later' | grep .");
+            holder.sh(&find)?.ok()
+        })?;
+
+        // The manager loses its disk, with the newest copy.
+        manager.kill_daemon()?;
+        pair.sh(&format!("rm -rf {STATE_DIR}/*"))?;
+        manager.start_fake_daemon(&[])?;
+        pair.sh(&format!(
+            "cd {files} && swarmr restore --key-file key --advertise-addr {} state",
+            manager.address()
+        ))?;
+        pair.worker().start_fake_daemon(&[])?;
+        let advice = eventually("the status offers the replica", 2 * WAIT_LIMIT, || {
+            let status = manager.sh("swarmr status")?;
+            let mut quoted = status.stdout.split('`');
+            let command = quoted.find(|it| it.starts_with("swarmr volume undelete"));
+            command.map(str::to_owned).context(status.to_string())
+        })?;
+        eventually("the task on the old copy stops", WAIT_LIMIT, || {
+            ensure!(!has_running_container(pair.worker())?, "it runs");
+            Ok(())
+        })?;
+
+        pair.sh(&advice)?;
+        pair.wait_for_task("db", holder)?;
+        check_rows(holder, "rows", &["first", "later"])
     });
 }
 

@@ -648,6 +648,10 @@ fn volume_stream_format_is_compatible_with_releases() {
             is_healthy: true,
             error: Some(text("exit code 1")),
         },
+        ArchiveMessage::CheckReplica {
+            volumes: vec![text("rows")],
+            snapshot_at: Timestamp(1_000),
+        },
     ];
     check_all_variants(&mut group, (source_file, "ArchiveMessage"), &messages);
     group.finish();

@@ -334,6 +334,11 @@ fn protection_formats_are_compatible_with_releases() {
         identity: Some(11),
         ..ReplicatedVolume::default()
     };
+    let bound = ReplicatedVolume {
+        bound_at: Some(9),
+        ..replicated.clone()
+    };
+    check_sample(&mut group, "replicated-with-binding", &bound);
     let offered = OfferedSnapshot {
         taken_at: SNAPSHOT_AT,
         pause: Nanos::from_millis(50),

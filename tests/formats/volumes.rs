@@ -281,12 +281,21 @@ fn volume_record_format_is_compatible_with_releases() {
         deleted_at: Timestamp(1_000),
         reason: DeletionReason::Removed,
         size: Some(5),
+        bound_at: None,
     };
     let report = DeletedVolumes {
         retained: vec![deleted.clone()],
-        evicted: vec![deleted],
+        evicted: vec![deleted.clone()],
     };
     check_sample(&mut group, "deleted", &report);
+    let replica = DeletedVolume {
+        bound_at: Some(9),
+        ..deleted
+    };
+    check_sample(&mut group, "deleted-replica", &replica);
+    let mut binding = state.volume_binding("rows").unwrap().clone();
+    binding.created_at = Some(Timestamp(2_000));
+    check_sample(&mut group, "binding-with-time", &binding);
     let records = [
         CopyRecord::Current { bound_at: 5 },
         CopyRecord::Sending {

@@ -126,6 +126,10 @@ impl Volumes {
                 ArchiveMessage::CheckTask { task, command } => {
                     self.check_drill_task(task, &command, &manager).await
                 }
+                ArchiveMessage::CheckReplica {
+                    volumes,
+                    snapshot_at,
+                } => self.check_replica(&volumes, snapshot_at).await,
                 _ => return Err(out_of_order()),
             };
             let last = result.map_or_else(ArchiveMessage::Error, |()| ArchiveMessage::End);

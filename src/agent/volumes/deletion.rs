@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, future};
 
+use swarmr_protocol::replica::ReplicatedVolume;
 use swarmr_protocol::volume::{DeletionRequest, VolumeUser};
 use swarmr_runtime::{EngineVolume, RuntimeError};
 use swarmr_spec::Nanos;
 use swarmr_spec::drill::is_drill_object;
 use swarmr_state::objects::node::NodeDescription;
-use swarmr_state::objects::volume::{
-    CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity,
-};
+use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason};
 use swarmr_volume::archive::Staged;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -163,6 +162,7 @@ impl Volumes {
                 deleted_at: self.clock.now(),
                 reason,
                 size,
+                bound_at: None,
             },
             labels: volume.labels.clone(),
             options: volume.options.clone(),
@@ -221,12 +221,19 @@ impl Volumes {
     /// that, in which case the caller must delete it.
     pub(super) async fn trash_replica(
         &self,
-        replica: &EngineVolume,
-        namespace: Option<NamespaceIdentity>,
+        name: &str,
+        root: PathBuf,
+        settings: &ReplicatedVolume,
     ) -> Result<bool, RuntimeError> {
-        let mut manifest = self.manifest(replica, DeletionReason::Outdated).await;
-        manifest.volume.namespace = namespace;
-        let root = replica.mountpoint.clone();
+        let replica = EngineVolume {
+            mountpoint: root.clone(),
+            labels: settings.labels.clone(),
+            options: settings.options.clone(),
+            ..EngineVolume::local(name)
+        };
+        let mut manifest = self.manifest(&replica, DeletionReason::Outdated).await;
+        manifest.volume.namespace.clone_from(&settings.namespace);
+        manifest.volume.bound_at = settings.bound_at;
         let entry = self
             .with_trash(move |trash| move_to_trash(trash, manifest, &root))
             .await?;

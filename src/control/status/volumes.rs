@@ -100,6 +100,11 @@ fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusRep
                 "run swarmr volume bind {name} {newer} to use the later copy, or name {bound} to keep the earlier one"
             ),
         )
+    } else if let Some(advice) = state.later_replica_advice(name) {
+        let what = format!(
+            "the restored state binds volume {name} to node {bound}, but a replica has later data"
+        );
+        (what, advice)
     } else if state.is_binding_stale(name) {
         (
             format!(

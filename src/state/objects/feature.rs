@@ -125,6 +125,10 @@ features! {
         TimeBasedSyncIds;
         /// A task that has not started shows its error even if its agent reports an earlier state.
         ErrorsOfEarlierStates;
+        /// A restored binding yields to a replica of a later one.
+        LaterReplicas;
+        /// A node checks its replica before a failover.
+        ReplicaChecks;
         /// The holder of a replica knows the services that would follow a failover.
         ReplicaFollowers;
         /// Failovers and waiting tasks report where the data of a lost volume remains.

@@ -61,14 +61,14 @@ impl Target {
 
     /// Returns what [`tree_size`](crate::tree_size) would have after the last round.
     pub fn size(&self) -> TreeSize {
-        let records = &self.index.records;
-        TreeSize {
-            entries: records.len() as u64,
-            bytes: records
-                .values()
-                .filter_map(|record| record.file_size())
-                .fold(0, u64::saturating_add),
+        let mut size = TreeSize::EMPTY;
+        for record in self.index.records.values() {
+            size.entries += 1;
+            if let Some(bytes) = record.file_size() {
+                size.add_file(bytes, record.entry.metadata.modified);
+            }
         }
+        size
     }
 
     /// Takes the hashes of the files whose blocks `mirror` has just shared from the tree of `other`

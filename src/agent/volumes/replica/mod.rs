@@ -2,9 +2,10 @@
 //!
 //! `pull` on the holder receives each snapshot from `serve` on the volumes' node into a `spare` tree,
 //! and adds it to the `store` as a generation. After a failover, `promote` turns a generation into the volumes.
-//! `retention` retires the generations that are no longer needed, and `images` fetches what the tasks
+//! `damage` checks it first. `retention` retires the generations that are no longer needed, and `images` fetches what the tasks
 //! would need here.
 
+mod damage;
 mod images;
 mod promote;
 mod pull;
@@ -31,6 +32,7 @@ use tokio::sync::{Mutex, Notify, OnceCell, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use self::damage::Damage;
 use self::pull::PullKey;
 use self::serve::SenderKey;
 use self::store::Store;
@@ -93,16 +95,10 @@ enum ReplicaError {
     )]
     Disturbed(String),
     #[error(
-        "{UNUSABLE_REPLICA}, because {volume} has lost {files} of its files and {bytes} of its bytes since \
-         it was received: {OTHER_COPIES}. The remaining files are in {}",
-        .tree.display()
+        "{UNUSABLE_REPLICA}, because {0}: {OTHER_COPIES}. The remaining files are in {tree}",
+        tree = .0.tree.display()
     )]
-    Damaged {
-        volume: String,
-        files: u64,
-        bytes: u64,
-        tree: PathBuf,
-    },
+    Damaged(Damage),
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]

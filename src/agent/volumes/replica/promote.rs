@@ -14,9 +14,10 @@ use swarmr_spec::Timestamp;
 use swarmr_state::objects::volume::CopyRecord;
 use tokio::time::{Instant, timeout_at};
 
+use super::damage::find_damage;
 use super::store::{Generation, Store, promotable, rename_durably};
 use super::{CopyError, DesiredReplicas, ReplicaError, Volumes, on_blocking_thread};
-use crate::volumes::{Purpose, blocking, data_directory};
+use crate::volumes::{Purpose, data_directory};
 
 /// How long a task waits for a promotion before it reports that as its reason.
 const TASK_WAIT: Duration = Duration::from_secs(1);
@@ -149,7 +150,9 @@ impl Volumes {
             ReplicaError::NoGeneration(promotion.snapshot_at)
         })?;
         for name in &pending {
-            check_complete(&generation, name).await?;
+            if let Some(damage) = find_damage(&generation, name).await? {
+                return Err(ReplicaError::Damaged(damage));
+            }
         }
         // Managers learn in one report that the volumes exist and are current.
         let _listing_guard = self.listing.lock().await;
@@ -244,27 +247,6 @@ impl Volumes {
             .await?;
         Ok(create_directory(root).await?)
     }
-}
-
-/// Checks that nothing has deleted or truncated files of a replica since the round that verified it.
-async fn check_complete(generation: &Generation, name: &str) -> Result<(), ReplicaError> {
-    let tree = generation.trees.get(name);
-    let Some((tree, expected)) = tree.zip(generation.manifest.sizes.get(name)) else {
-        return Ok(());
-    };
-    let root = tree.clone();
-    let found = blocking::run(move |_| swarmr_volume::tree_size(&root)).await?;
-    let files = expected.entries.saturating_sub(found.entries);
-    let bytes = expected.bytes.saturating_sub(found.bytes);
-    if files == 0 && bytes == 0 {
-        return Ok(());
-    }
-    Err(ReplicaError::Damaged {
-        volume: name.to_owned(),
-        files,
-        bytes,
-        tree: tree.clone(),
-    })
 }
 
 async fn create_directory(path: PathBuf) -> io::Result<()> {

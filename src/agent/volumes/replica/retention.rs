@@ -7,7 +7,6 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 
-use swarmr_runtime::EngineVolume;
 use swarmr_state::objects::volume::{BindCause, CopyRecord};
 use tokio::time::sleep;
 
@@ -79,14 +78,7 @@ impl Volumes {
         if self.has_taken_over(name, settings.identity).await? {
             return self.with_store(move |store| store.discard(&tree)).await;
         }
-        let replica = EngineVolume {
-            mountpoint: tree.clone(),
-            labels: settings.labels.clone(),
-            options: settings.options.clone(),
-            ..EngineVolume::local(name)
-        };
-        let namespace = settings.namespace.clone();
-        if !self.trash_replica(&replica, namespace).await? {
+        if !self.trash_replica(name, tree.clone(), settings).await? {
             return self.with_store(move |store| store.discard(&tree)).await;
         }
         tracing::info!(volume = name, "moved a replica to the deleted volumes");

@@ -233,9 +233,12 @@ impl Volumes {
         let snapshot = &round.snapshot;
         let volumes = names.iter().filter_map(|name| {
             let volume = snapshot.volume(name)?;
+            let assigned = self.assigned(name);
+            let binding = assigned.as_ref().and_then(|it| it.binding.as_ref());
             let described = ReplicatedVolume {
                 identity: snapshot.identity(name),
-                namespace: self.assigned(name).map(|it| it.namespace),
+                bound_at: binding.map(|binding| binding.since),
+                namespace: assigned.map(|it| it.namespace),
                 labels: volume.labels.clone(),
                 options: volume.options.clone(),
             };

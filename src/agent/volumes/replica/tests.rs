@@ -205,6 +205,7 @@ fn binding(node: &Node) -> Binding {
         hostname: String::new(),
         cause: BindCause::Task,
         since: EPOCH,
+        created_at: None,
         progress: BindProgress::Used,
         recovery: None,
         identity: None,
@@ -424,6 +425,7 @@ async fn a_replica_that_has_lost_data_is_not_promoted() {
     let size = swarmr_volume::TreeSize {
         entries: 2,
         bytes: 1,
+        modified: None,
     };
     let counted = Manifest {
         sizes: GROUP.map(|name| (name.to_owned(), size)).into(),

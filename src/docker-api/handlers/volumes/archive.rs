@@ -63,7 +63,7 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no such volume: {name}")))?;
     // The archive would look complete, but hold old or other data.
     let is_ambiguous = state.is_binding_stale(name)
-        || state.newer_copy(name).is_some()
+        || state.is_volume_diverged(name)
         || state.is_volume_recreated(name);
     if is_ambiguous && query.get("node").is_none_or(str::is_empty) {
         return Err(conflict(format!(

@@ -23,6 +23,7 @@ use swarmr_state::{Feature, State};
 use super::archive::{ArchiveTransfer, check_name, internal, out_of_order, restore_node};
 use super::deletion::change;
 use super::protection::{operation, request};
+use super::siblings::check_siblings;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::destinations::{self, render_backup};
@@ -157,7 +158,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     }
     let node = choose_node(api, &state, name, non_empty(&request.node))?;
     if source == name {
-        warnings.extend(mismatch_risk(&state, name, node, backup.time));
+        warnings.extend(check_siblings(&state, name, node, backup.time)?);
     }
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     if state.is_volume_lost(name) {
@@ -241,43 +242,6 @@ fn check_no_newer_replica(state: &State, name: &str, backup_at: Timestamp) -> Re
          failover {name}`, or give up the replica by selecting a backup with --time"
     );
     Err(refused(name, problem).into())
-}
-
-/// Explains the risk if a service would start on the restored volume and on the present data of others in
-/// its snapshot. A database would replay its later log. Most such volumes are independent, so it is no error.
-fn mismatch_risk(state: &State, name: &str, node: NodeId, backup_at: Timestamp) -> Option<String> {
-    // Lost volumes are restored one after the other, and their tasks wait for the last.
-    if state.volume_node(name) != Some(node) || state.is_volume_lost(name) {
-        return None;
-    }
-    let group = state.protection_group(name);
-    state.volume_users(name).iter().find_map(|(service, _)| {
-        if service.stopped || service.spec.replicas() == Some(0) || service.spec.mode.is_job() {
-            return None;
-        }
-        let others = group.iter().map(String::as_str).filter(|other| {
-            let users = state.volume_users(other);
-            *other != name
-                && state.backup_policy(other).is_some()
-                && users.iter().any(|(user, _)| user.id == service.id)
-        });
-        let others = Vec::from_iter(others).join(", ");
-        let user = service.name();
-        let (stop, start) = if service.spec.is_workload() {
-            (format!("scale {user} to 0"), "scale it up".to_owned())
-        } else {
-            (
-                format!("run `swarmr service stop {user}`"),
-                format!("run `swarmr service start {user}`"),
-            )
-        };
-        (!others.is_empty()).then(|| {
-            format!(
-                "{user} also mounts {others}, and a database breaks if it starts on volumes of different \
-                 times. To restore them together, {stop}, restore each with `--time {backup_at}`, and {start}"
-            )
-        })
-    })
 }
 
 /// Chooses the node, and refuses before the download what would be refused after it.

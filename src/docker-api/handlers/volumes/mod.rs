@@ -6,6 +6,7 @@ pub(crate) mod coverage;
 pub(crate) mod deletion;
 pub(crate) mod protection;
 mod prune;
+mod siblings;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,7 @@
 //! A volume's policies for replicas and backups, requests to update its replicas, and failovers.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use hyper::StatusCode;
 use swarmr_api_types::protection::{
@@ -12,15 +13,21 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
+use swarmr_io::framing;
+use swarmr_protocol::volume::{ArchiveError, ArchiveMessage};
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::Setting;
 use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
-use swarmr_state::{Op, Reply, State};
+use swarmr_state::{Feature, Op, Reply, State};
+use tokio::time::timeout;
 
 use super::node;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::lenient;
+
+/// It leaves time for the failover itself within a client's deadline.
+const REPLICA_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     api.check_policy(|it| it.change_volume(name)).await?;
@@ -73,6 +80,7 @@ pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> H
         Some(text) => instant(text, api.control.cluster_time(&state))?,
         None => plan.snapshot_at,
     };
+    check_replica(api, &state, name, &plan).await?;
     let change = ProtectionChange::Failover {
         name: name.to_owned(),
         node: plan.to,
@@ -81,6 +89,40 @@ pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> H
     };
     api.propose(operation(change)).await?;
     failover_response(&api.local_state(), name)
+}
+
+/// Refuses a failover to a replica that its holder finds damaged. Without an answer the failover goes
+/// ahead, because the volume may be down, and the promotion checks the replica again.
+async fn check_replica(
+    api: &Api,
+    state: &State,
+    name: &str,
+    plan: &FailoverPlan,
+) -> Result<(), ApiError> {
+    let holder = state.node(plan.to);
+    if !holder.is_some_and(|node| node.description.supports(Feature::ReplicaChecks)) {
+        return Ok(());
+    }
+    let request = ArchiveMessage::CheckReplica {
+        volumes: plan.volumes.clone(),
+        snapshot_at: plan.snapshot_at,
+    };
+    let exchange = async {
+        let mut stream = api.control.reach_volumes(plan.to).await.ok()?;
+        framing::send(&mut stream, &request).await.ok()?;
+        framing::receive(&mut stream).await.ok()
+    };
+    let reply = timeout(REPLICA_CHECK_TIMEOUT, exchange).await;
+    let Ok(Some(ArchiveMessage::Error(ArchiveError::Conflict(reason)))) = reply else {
+        return Ok(());
+    };
+    let problem = format!(
+        "its replica on node {} is unusable, because {reason}. If node {} still has the volume, `swarmr \
+         volume sync {name}` repairs the replica. Otherwise choose another with --node, or restore a backup",
+        state.volume_host(name, plan.to),
+        state.volume_host(name, plan.from),
+    );
+    Err(refused(name, problem).into())
 }
 
 /// Responds with the failover that was applied, whose replica may be newer than the planned one.

@@ -149,7 +149,7 @@ fn is_on_wrong_data(state: &State, task: &Task, used: &VolumeUse) -> bool {
     let is_held_back = state.is_binding_stale(name) || state.is_volume_missing(name);
     let may_have_ended =
         task.status.state == TaskState::Running && state.was_recovered_since(task.meta.created_at);
-    state.newer_copy(name).is_some() || (is_held_back && may_have_ended)
+    state.is_volume_diverged(name) || (is_held_back && may_have_ended)
 }
 
 /// Whether the volumes of a global service let it run on a node.

@@ -81,6 +81,20 @@ impl State {
         options
     }
 
+    /// Offers the choice between the bound copy and a later replica, unless the later copy itself exists.
+    pub fn later_replica_advice(&self, name: &str) -> Option<String> {
+        if self.newer_copy(name).is_some() {
+            return None;
+        }
+        let (_, replica) = self.later_replica(name)?;
+        let bound = self.node_argument(self.volume_node(name)?);
+        Some(format!(
+            "run `swarmr volume undelete {name} --id {} --force` to use the later data, or `swarmr \
+             volume bind {name} {bound}` to keep the earlier",
+            replica.id
+        ))
+    }
+
     /// Returns another node that reports the bound copy itself. Its host has left and joined again, or
     /// has a clone of that disk, which only the user can tell apart.
     fn rejoined_node(&self, name: &str) -> Option<NodeId> {

@@ -339,6 +339,7 @@ impl State {
                 self.bind_newer_copy(index, at, &changed.name);
             }
         }
+        self.track_retired_replicas(index, before, after.as_deref());
         if after.is_none() {
             let outdated = self.volumes().filter(|it| it.outdated.contains(&id));
             let names: Vec<String> = outdated.map(|it| it.name.clone()).collect();
@@ -433,6 +434,7 @@ impl State {
             hostname: self.volume_host(name, node),
             cause,
             since: index,
+            created_at: self.supports(Feature::LaterReplicas).then_some(at),
             progress: if is_listed {
                 BindProgress::Listed
             } else {

@@ -174,7 +174,7 @@ impl State {
             Some(_) if self.is_volume_missing(name) => {
                 format!("it has disappeared from node {hostname}")
             }
-            Some(_) if self.is_binding_stale(name) || self.newer_copy(name).is_some() => format!(
+            Some(_) if self.is_binding_stale(name) || self.is_volume_diverged(name) => format!(
                 "its copy on node {hostname} may be outdated, because the cluster's state was restored. \
                  Select the copy to use with `swarmr volume bind {name} NODE`"
             ),

@@ -1,10 +1,12 @@
 //! How bindings follow the nodes' records, above all after `restore` or `recover`, when the disks may
 //! be ahead of the state.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::{NodeId, Timestamp};
 
+use crate::objects::node::Node;
 use crate::objects::volume::{
     Affinity, BindCause, BindProgress, CopyRecord, NodeVolume, VolumeProblem, VolumeUse, VolumeWait,
 };
@@ -113,6 +115,25 @@ impl State {
             self.set_identity(index, at, name, copy.identity);
         } else if self.is_volume_recreated(name) {
             self.copy_disappeared(index, at, name, node);
+        }
+    }
+
+    /// Reconsiders the tasks and snapshots of restored volumes whose [`Self::later_replica`] may have changed.
+    pub(super) fn track_retired_replicas(
+        &mut self,
+        index: u64,
+        before: Option<&Node>,
+        after: Option<&Node>,
+    ) {
+        let [old, new] = [before, after]
+            .map(|node| node.map_or(&[][..], |node| &node.description.deleted_volumes.retained));
+        if self.recovered_at.is_none() || old == new {
+            return;
+        }
+        let replicas = old.iter().chain(new).filter(|it| it.bound_at.is_some());
+        for name in BTreeSet::from_iter(replicas.map(|it| it.name.as_str())) {
+            self.touch_volume_users(index, name);
+            self.touched.mark_all_assignments(index);
         }
     }
 

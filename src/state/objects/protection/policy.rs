@@ -110,7 +110,7 @@ impl State {
             let binding = self.volume_binding(name);
             binding.is_some_and(|it| it.node == node.id && it.promoted_snapshot.is_none())
                 && self.volume_move(name).is_none()
-                && self.newer_copy(name).is_none()
+                && !self.is_volume_diverged(name)
         };
         let is_capable =
             node.description.supports(Feature::VolumeProtection) && !node.status.has_left();

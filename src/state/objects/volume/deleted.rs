@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::{NodeId, Timestamp};
 
-use crate::State;
+use super::CopyRecord;
 use crate::objects::namespace::prefix_of;
+use crate::{Feature, State};
 
 /// Data that a node has set aside instead of deleting or overwriting it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,9 @@ pub struct DeletedVolume {
     pub reason: DeletionReason,
     /// The size in bytes, if the node could measure it in time.
     pub size: Option<u64>,
+    /// For a replica, the log index of the binding under which its snapshot was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound_at: Option<u64>,
 }
 
 /// Why data was set aside.
@@ -79,5 +83,24 @@ impl State {
             let retained = &node.description.deleted_volumes.retained;
             retained.iter().map(|deleted| (node.id, deleted))
         })
+    }
+
+    /// Returns a retired replica from a later binding than the one that a restored state has. It is
+    /// the only sign of those writes if their copy is lost, and the bound node never learned of it.
+    pub fn later_replica(&self, name: &str) -> Option<(NodeId, &DeletedVolume)> {
+        let binding = self.volume_binding(name)?;
+        if binding.recovery.is_none() || !self.supports(Feature::LaterReplicas) {
+            return None;
+        }
+        // The volume may have left the bound node, and returned to it.
+        let since = match self.copy_record(name, binding.node) {
+            Some(CopyRecord::Current { bound_at }) => bound_at.max(binding.since),
+            _ => binding.since,
+        };
+        self.deleted_volumes()
+            .filter(|(_, deleted)| deleted.name == name && deleted.bound_at > Some(since))
+            // An index from before an earlier restore may be higher than that of a later binding.
+            .filter(|(_, deleted)| Some(deleted.deleted_at) > binding.created_at)
+            .max_by_key(|(_, deleted)| (deleted.bound_at, deleted.deleted_at))
     }
 }

@@ -83,6 +83,9 @@ pub struct Binding {
     pub cause: BindCause,
     /// The log index at which it was bound.
     pub since: u64,
+    /// The time of that log entry, which a restore cannot repeat. `None` below format level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<Timestamp>,
     pub progress: BindProgress,
     /// Set if the binding comes from a restored or recovered state, which may be behind the disks.
     /// The value identifies that recovery.

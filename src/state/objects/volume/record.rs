@@ -355,6 +355,7 @@ mod tests {
                 recovery,
                 identity: None,
                 promoted_snapshot: None,
+                created_at: None,
             }),
             is_outdated: node != NODE_A,
             stopping_move: None,

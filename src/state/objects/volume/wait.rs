@@ -79,13 +79,17 @@ impl State {
                     | VolumeProblem::Missing
                     | VolumeProblem::Recreated
             );
+        let loss_advice = match problem {
+            VolumeProblem::Diverged { .. } => self.later_replica_advice(name),
+            _ => is_loss.then(|| self.loss_advice(name)).flatten(),
+        };
         VolumeWait {
             volume: persistent.map_or_else(|| name.to_owned(), |it| format!("{PERSISTENT}{it}")),
             node,
             hostname: self.volume_host(name, node),
             problem,
             remedy: self.volume_remedy(name),
-            loss_advice: is_loss.then(|| self.loss_advice(name)).flatten(),
+            loss_advice,
         }
     }
 
@@ -104,9 +108,15 @@ impl State {
         } else if self.is_volume_missing(name) {
             Some(VolumeProblem::Missing)
         } else {
-            let hostname = self.volume_host(name, self.newer_copy(name)?);
+            let replica = || Some(self.later_replica(name)?.0);
+            let hostname = self.volume_host(name, self.newer_copy(name).or_else(replica)?);
             Some(VolumeProblem::Diverged { hostname })
         }
+    }
+
+    /// Returns whether a restored state binds a volume to a copy that lacks later writes elsewhere.
+    pub fn is_volume_diverged(&self, name: &str) -> bool {
+        self.newer_copy(name).is_some() || self.later_replica(name).is_some()
     }
 
     /// Why the node of a volume takes no new tasks; `None` if it does.
