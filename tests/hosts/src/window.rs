@@ -20,6 +20,11 @@ pub struct Window {
     pub failed: usize,
     /// Time between the scheduled starts of the first and the last failed request.
     pub failing: Duration,
+    /// Time between the scheduled starts of the first request and the first failed one.
+    pub failing_after: Duration,
+    /// The servers that answered within a second while others failed, with their numbers of requests.
+    /// They tell a dead backend from a stalled machine.
+    pub unaffected: BTreeMap<String, usize>,
     /// Number of failures per error message.
     pub errors: BTreeMap<String, usize>,
     /// The values of `host=`, `version=` and `client=` in the responses.
@@ -39,6 +44,8 @@ impl Window {
             sent: samples.len(),
             ..Self::default()
         };
+        let began = samples.iter().map(|sample| sample.due).min();
+        let mut prompt = Vec::new();
         let mut took = Vec::new();
         let mut failed_at = Vec::new();
         for sample in samples {
@@ -46,6 +53,9 @@ impl Window {
                 Ok(reply) => {
                     took.push(sample.took);
                     window.servers.extend(reply.word("host"));
+                    if sample.took < Duration::from_secs(1) {
+                        prompt.extend(reply.word("host").map(|server| (sample.due, server)));
+                    }
                     window.versions.extend(reply.word("version"));
                     window.clients.extend(reply.word("client"));
                 }
@@ -58,6 +68,11 @@ impl Window {
         window.failed = failed_at.len();
         if let (Some(first), Some(last)) = (failed_at.iter().min(), failed_at.iter().max()) {
             window.failing = *last - *first;
+            window.failing_after = *first - began.unwrap_or(*first);
+            prompt.retain(|(due, _)| (first..=last).contains(&due));
+            for (_, server) in prompt {
+                *window.unaffected.entry(server).or_default() += 1;
+            }
         }
         took.sort_unstable();
         let at = |part: usize| took.get(took.len() * part / 100).or(took.last()).copied();
@@ -81,7 +96,13 @@ impl std::fmt::Display for Window {
             ms(self.p99)
         )?;
         if self.failed > 0 {
-            write!(out, ", failing over {:.1} s", self.failing.as_secs_f64())?;
+            write!(
+                out,
+                ", failing over {:.1} s after {:.1} s, while {:?} answered",
+                self.failing.as_secs_f64(),
+                self.failing_after.as_secs_f64(),
+                self.unaffected
+            )?;
         }
         for (error, times) in &self.errors {
             write!(out, "\n    {times} × {error}")?;
@@ -115,6 +136,8 @@ mod tests {
         ]);
         assert_eq!((window.sent, window.failed), (4, 2));
         assert_eq!(window.failing, Duration::from_millis(40));
+        assert_eq!(window.failing_after, Duration::from_millis(20));
+        assert_eq!(window.unaffected, [("b".to_owned(), 1)].into());
         assert_eq!(window.errors["refused"], 2);
         assert_eq!(window.versions.len(), 2);
         assert_eq!(window.slowest, Duration::from_millis(40));
