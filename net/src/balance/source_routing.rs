@@ -5,7 +5,7 @@
 
 use super::render::quoted;
 use super::segment::FamilyInputs;
-use super::{Address, Collection, Family, Ruleset};
+use super::{Address, Chain, Collection, Family, Ruleset};
 
 /// The conntrack mark of such a connection. Those of peers are gateway addresses, which this is not.
 const MARK: u32 = 0x53;
@@ -35,10 +35,14 @@ pub(super) fn add_source_routing<A: Address>(
     let collections = &mut ruleset.collections;
     collections.insert("source_routed".to_owned(), addresses);
     let ip = A::FAMILY.nft_keyword();
+    let restore = format!("ct mark {MARK:#x} {ip} saddr set ct original {ip} daddr accept");
     if let Some(reply) = ruleset.chains.get_mut("reply") {
-        let restore = format!("ct mark {MARK:#x} {ip} saddr set ct original {ip} daddr accept");
-        reply.rules.insert(0, restore);
+        reply.rules.insert(0, restore.clone());
     }
+    // The host's own ICMP errors, such as "fragmentation needed", are routed again after this chain.
+    let errors = [format!("ct direction reply {restore}")];
+    let errors = Chain::hooked("route hook output priority -150", errors);
+    ruleset.add_chains([("source_routed_errors", errors)]);
     // The bridges now accept the host's addresses as a source, which containers must not forge.
     let input =
         Vec::from_iter(is_v4.then(|| "iifname @bridges fib saddr type local drop".to_owned()));

@@ -12,7 +12,7 @@ use super::diff::is_bridge_ready;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
 use super::repair::{restore_gateways, restore_route};
-use super::source_routing::source_routed_addresses;
+use super::source_routing::SourceRouting;
 use super::sysctl::{self, Sysctl};
 use super::watch::{CONTAINER_PORT_PREFIX, LinkEvent};
 use super::{DesiredOverlay, ObservedOverlay, Plan, Step, diff};
@@ -61,7 +61,7 @@ pub struct Overlay {
     /// The bridges that swarmr has configured.
     used: BTreeSet<String>,
     node_addresses: Vec<Ipv4Addr>,
-    source_routed: Vec<(String, IpAddr)>,
+    source_routing: SourceRouting,
 }
 
 impl Overlay {
@@ -76,7 +76,7 @@ impl Overlay {
             has_written_sysctl: false,
             used: BTreeSet::new(),
             node_addresses: Vec::new(),
-            source_routed: Vec::new(),
+            source_routing: SourceRouting::default(),
         })
     }
 
@@ -87,7 +87,7 @@ impl Overlay {
 
     /// Returns the interfaces and addresses whose replies depend on a routing rule, as last observed.
     pub(crate) fn source_routed(&self) -> &[(String, IpAddr)] {
-        &self.source_routed
+        &self.source_routing.addresses
     }
 
     /// Invalidates the cached kernel state, so that the next call of `plan` reads the kernel's
@@ -200,12 +200,18 @@ impl Overlay {
                 addresses.extend(network.gateways().map(|gateway| (device, gateway)));
             }
         }
+        // These routes disappear with their bridge.
+        for table in &self.source_routing.tables {
+            for (device, (address, prefix)) in &addresses {
+                restore_route(&self.kernel, device, *address, *prefix, Some(*table)).await;
+            }
+        }
         if let Some(tunnel) = tunnel {
             addresses.push((DEVICE, (IpAddr::V4(tunnel.address), tunnel.prefix)));
         }
         let mut repairs = Vec::new();
         for (device, (address, prefix)) in addresses {
-            if restore_route(&self.kernel, device, address, prefix).await {
+            if restore_route(&self.kernel, device, address, prefix, None).await {
                 repairs.push(format!("add the route of {address}/{prefix} to {device}"));
             }
         }
@@ -289,7 +295,7 @@ impl Overlay {
         // A VXLAN device left by a previous process may be attached to a bridge that is no longer
         // desired. Track that bridge too, so that it is cleaned up.
         self.used.extend(observed.bridges.keys().cloned());
-        self.source_routed = source_routed_addresses(&self.kernel).await;
+        self.source_routing = SourceRouting::read(&self.kernel).await;
         Some(observed)
     }
 
@@ -334,7 +340,7 @@ impl Overlay {
 
     /// Returns the sysctls that `desired` requires.
     fn sysctls(&self, desired: &DesiredOverlay, observed: &ObservedOverlay) -> Vec<Sysctl> {
-        let source_routed = self.source_routed.iter().filter(|it| it.1.is_ipv4());
+        let source_routed = self.source_routed().iter().filter(|it| it.1.is_ipv4());
         let uplinks = BTreeSet::from_iter(source_routed.map(|(name, _)| name.as_str()));
         let mut sysctls = Vec::new();
         if !desired.networks.is_empty() {

@@ -47,16 +47,17 @@ pub(super) async fn restore_gateways(
     }
 }
 
-/// Adds the route to the subnet of a device's address, and returns whether it was missing. Trying is
-/// cheaper than reading a large routing table.
+/// Adds the route to the subnet of a device's address to `table` or the main one, and returns whether it
+/// was missing. Trying is cheaper than reading a large routing table.
 pub(super) async fn restore_route(
     kernel: &Kernel,
     device: &str,
     address: IpAddr,
     prefix: u8,
+    table: Option<u32>,
 ) -> bool {
     let index = kernel.indexes.get(device);
-    let Some(route) = index.and_then(|index| subnet_route(*index, address, prefix)) else {
+    let Some(route) = index.and_then(|index| subnet_route(*index, address, prefix, table)) else {
         return false;
     };
     let request = kernel.handle.route().add(route).execute();
@@ -74,7 +75,12 @@ pub(super) async fn restore_route(
     }
 }
 
-fn subnet_route(device: u32, address: IpAddr, prefix: u8) -> Option<RouteMessage> {
+fn subnet_route(
+    device: u32,
+    address: IpAddr,
+    prefix: u8,
+    table: Option<u32>,
+) -> Option<RouteMessage> {
     let subnet = ipnet::IpNet::new(address, prefix).ok()?;
     let route = RouteMessageBuilder::<IpAddr>::new()
         .destination_prefix(subnet.network(), prefix)
@@ -85,5 +91,8 @@ fn subnet_route(device: u32, address: IpAddr, prefix: u8) -> Option<RouteMessage
         IpAddr::V4(_) => route.scope(RouteScope::Link).pref_source(address).ok()?,
         IpAddr::V6(_) => route.priority(IPV6_METRIC),
     };
-    Some(route.build())
+    Some(match table {
+        Some(table) => route.table_id(table).build(),
+        None => route.build(),
+    })
 }

@@ -94,7 +94,14 @@ fn replies_leave_by_the_source_routed_interface_of_their_request() {
     assert_eq!(datagrams.send_query().unwrap(), "c 203.0.113.7");
     let address6: Ipv6Addr = "fd51::2".parse().unwrap();
     assert_eq!(read_response(&outside, address6, 8001), "c fd13::7");
-    // The rule's table has no route to a container, nor to the first uplink's subnet.
+    // The first datagram that is too large for the overlay teaches the client the path's MTU.
+    drop(datagrams.request_with_length(1_472));
+    let route = exec(&outside, "ip", &format!("route get {address}"));
+    assert!(route.contains(" mtu "), "{route}");
+
+    // The rule's table had no route to a container, and has none to the first uplink's subnet.
+    site.lab.hosts[0].reconcile();
+    assert!(read_response(&host, address, 8001).starts_with("c "));
     assert!(read_response(&site.containers[1], address, 8000).starts_with("a "));
     let first = site.lab.hosts[0].address;
     assert_eq!(read_response(&outside, first, 8000), format!("a {CLIENT}"));
