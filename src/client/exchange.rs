@@ -6,9 +6,10 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response};
-use swarmr_api_types::{IDEMPOTENCY_KEY, STALE_HEADER};
+use swarmr_api_types::{ErrorCode, IDEMPOTENCY_KEY, STALE_HEADER};
 use swarmr_io::http1;
 
+use crate::connection::Transport;
 use crate::error::error_from_response;
 use crate::{Client, ClientError, REQUEST_ID_HEADER, Streamed, write};
 
@@ -65,7 +66,30 @@ impl Client {
         self.exchange_once(method, target, body, None).await
     }
 
+    /// A manager that has no leader has done nothing, and may only be cut off from the others.
     pub(crate) async fn exchange_once(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<Vec<u8>>,
+        key: Option<&str>,
+    ) -> Result<Bytes, ClientError> {
+        if let Transport::Manager(managers) = &self.transport {
+            for _ in 1..managers.addresses.len() {
+                let sent = self.send_and_collect(method.clone(), target, body.clone(), key);
+                match sent.await {
+                    Err(ClientError::Refused {
+                        code: Some(ErrorCode::NoQuorum),
+                        ..
+                    }) => managers.prefer_next(),
+                    result => return result,
+                }
+            }
+        }
+        self.send_and_collect(method, target, body, key).await
+    }
+
+    async fn send_and_collect(
         &self,
         method: Method,
         target: &str,

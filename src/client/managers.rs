@@ -34,6 +34,12 @@ impl Managers {
         }
     }
 
+    /// Has the next connection start with the address after the one that worked last.
+    pub(crate) fn prefer_next(&self) {
+        let next = (self.current.load(Ordering::Relaxed) + 1) % self.addresses.len();
+        self.current.store(next, Ordering::Relaxed);
+    }
+
     /// If no address works, the error is that of the first.
     pub(crate) async fn connect(&self) -> io::Result<Pipe> {
         let count = self.addresses.len();

@@ -157,7 +157,7 @@ volumes: {data: , named: {name: common}, outside: {name: shop_outside, external:
 }
 
 #[test]
-fn credentials_work_while_the_manager_that_made_them_is_down() -> anyhow::Result<()> {
+fn credentials_work_while_the_manager_that_made_them_is_cut_off_or_down() -> anyhow::Result<()> {
     let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr")))?;
     hosts.each(|host| host.start_fake_daemon(&[]))?;
     let (first, runner) = (&hosts[0], &hosts[2]);
@@ -176,11 +176,18 @@ fn credentials_work_while_the_manager_that_made_them_is_down() -> anyhow::Result
     })?;
     let credentials = first.sh("swarmr client create ci --stack shop")?.ok()?;
 
-    first.link_down()?;
-    let create = "swarmr service create --detach --no-resolve-image --name shop_web web:1";
+    first
+        .sh("iptables -I INPUT -p udp -j DROP && iptables -I OUTPUT -p udp -j DROP")?
+        .ok()?;
     eventually("the others have a leader", WAIT_LIMIT, || {
         runner.sh("swarmr service ls")?.ok()
     })?;
+    runner
+        .sh(&format!("{credentials} swarmr service ls"))?
+        .ok()?;
+
+    first.link_down()?;
+    let create = "swarmr service create --detach --no-resolve-image --name shop_web web:1";
     runner.sh(&format!("{credentials} {create}"))?.ok()?;
     let chosen = format!("SWARMR_HOST=tcp://{}:1", hosts[1].address());
     let refused = runner.sh(&format!("{credentials} {chosen} swarmr service ls"))?;
