@@ -4,8 +4,10 @@ use swarmr_spec::{FailureAction, Nanos, ServiceSpec, Timestamp};
 use swarmr_state::State;
 use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
 use swarmr_state::objects::convergence::{Convergence, Phase, blocking_service, held_service};
+use swarmr_state::objects::migration::shared_volumes;
 use swarmr_state::objects::release::ReleaseStatus;
 use swarmr_state::objects::release_progress::{ActiveRelease, ReleaseFailure, ReleaseFailureKind};
+use swarmr_state::objects::task::TaskState;
 
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
@@ -179,10 +181,14 @@ impl Evaluation<'_> {
         &self,
         it: &Convergence<'_>,
         kind: ReleaseFailureKind,
-        message: String,
+        mut message: String,
         stops_task: bool,
     ) -> ReleaseVerdict {
         let is_forced = self.active.progress.always_rolls_back && !self.is_unrelated(it);
+        let rolls_back = is_forced || self.rolls_back_by_default(it);
+        if rolls_back && !self.active.is_rolling_back() {
+            message.extend(self.newer_files_note());
+        }
         ReleaseVerdict::Failed {
             failure: ReleaseFailure {
                 kind,
@@ -190,9 +196,32 @@ impl Evaluation<'_> {
                 task: it.task.map(|task| task.id),
             },
             message,
-            rolls_back: is_forced || self.rolls_back_by_default(it),
+            rolls_back,
             stops_task,
         }
+    }
+
+    /// Names a volume that the rollback leaves as a migration of this release has written it.
+    fn newer_files_note(&self) -> Option<String> {
+        let progress = self.active.progress;
+        let specs = self.services.iter().map(|it| &*it.service.spec);
+        self.changed().find_map(|Convergence { service, .. }| {
+            let mut tasks = self.state.tasks_of(service.id);
+            let has_run = tasks.any(|task| {
+                task.meta.created_at >= progress.since && task.status.state >= TaskState::Running
+            });
+            let earlier = &progress.undo.services.get(service.name())?.as_ref()?.target.spec;
+            if !has_run || !self.state.is_skipped_by_rollback(service, earlier) {
+                return None;
+            }
+            let volume = &shared_volumes(&service.spec, specs.clone()).next()?.source;
+            Some(format!(
+                "; volume {volume} keeps what service {} wrote to it: if those are generated files, run \
+                 `swarmr stack rollback --run-migrations {}`",
+                service.name(),
+                self.active.stack
+            ))
+        })
     }
 
     /// Returns whether the release's own changes work, and the failing service was broken before it began.

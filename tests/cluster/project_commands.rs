@@ -352,6 +352,69 @@ fn a_release_fails_with_a_one_shot_service_that_nothing_awaits() -> Result<()> {
 }
 
 #[test]
+fn extended_a_one_shot_service_that_has_completed_is_awaited_whatever_its_policy() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    for (image, works) in [("once:1", true), ("fails-after-2:2", false)] {
+        let services = json!({
+            "seed": {"image": image, "restart": "on-failure"},
+            "web": {"image": "web:1", "depends_on": ["seed"]},
+        });
+        let output = deploy_services(&local[0], folder.path(), services)?;
+        assert_eq!(output.succeeded(), works, "{output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn rollbacks_repeat_no_seeder_and_name_the_volume_that_it_wrote_to() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line)?.ok();
+    let deploy = |seed: &str| {
+        let services = json!({
+            "seed": {"image": seed, "restart": "no", "volumes": ["static:/static"]},
+            "web": {"image": "web:1", "volumes": ["static:/static"], "depends_on": ["seed"]},
+        });
+        deploy_services(&local[0], folder.path(), services)
+    };
+    let runs = || swarmr("service ps --format {{.Image}} shop_seed");
+    deploy("once:1")?.ok()?;
+    deploy("once:2")?.ok()?;
+    swarmr("rollback --to 1")?;
+    assert_eq!(runs()?, "once:2\nonce:1");
+
+    let failed = deploy("fails-after-2:3")?;
+    assert!(
+        !failed.succeeded() && failed.stderr.contains("volume shop_static keeps"),
+        "{failed}"
+    );
+    assert_eq!(runs()?, "fails-after-2:3\nonce:2\nonce:1");
+    swarmr("stack rollback --run-migrations shop")?;
+    assert!(runs()?.starts_with("once:1\n"), "{}", runs()?);
+    Ok(())
+}
+
+#[test]
+fn the_status_warns_of_a_service_that_repeats_for_lack_of_a_restart_policy() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let file = json!({"name": "shop", "services": {"seed": {"image": "once:1"}}});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    in_project(
+        &local[0],
+        folder.path(),
+        "deploy --detach --resolve-image never",
+    )?
+    .ok()?;
+    eventually("the status warns", WAIT_LIMIT, || {
+        let status = in_project(&local[0], folder.path(), "status")?;
+        ensure!(status.stdout.contains("shop_seed runs again"), "{status}");
+        Ok(())
+    })
+}
+
+#[test]
 fn a_worker_that_is_never_restarted_holds_up_no_later_release() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;

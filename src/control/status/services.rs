@@ -1,6 +1,7 @@
 //! Status findings about services: their progress, and what blocks it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use swarmr_api_types::format::word;
 use swarmr_api_types::service;
@@ -46,6 +47,7 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         ));
         return;
     }
+    describe_repetition(state, service, report);
     let failed = describe_final_failures(state, service, report);
     let has_converged = running == desired || running + failed == desired;
     if !has_converged || is_rolling_out {
@@ -66,6 +68,25 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         describe_hold(service, rollout, report);
     }
     describe_stuck_tasks(state, service, report);
+}
+
+/// Warns about a stack's service that is restarted after an exit with 0 only because it has no policy.
+/// Compose would have run it once, and a seeder would repeat its rows.
+fn describe_repetition(state: &State, service: &Service, report: &mut StatusReport) {
+    let spec = &service.spec;
+    if spec.stack().is_none() || spec.task_template.restart_policy.is_some() {
+        return;
+    }
+    let has_completed = |task: &&Arc<Task>| {
+        task.spec_version == service.spec_version && task.status.state == TaskState::Complete
+    };
+    if state.tasks_of(service.id).filter(has_completed).count() > 1 {
+        report.warnings.push(format!(
+            "service {} runs again after each exit with 0: set restart to \"no\" if it must run once, \
+             or to always",
+            service.name()
+        ));
+    }
 }
 
 /// Reports the tasks that have failed and are not restarted, and returns their number.

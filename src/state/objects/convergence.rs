@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
 
 use super::job::{Job, Outcome};
-use super::migration::{can_complete, may_run_once};
+use super::migration::{LONGEST_ONE_SHOT, can_complete, may_run_once, never_restarts};
 use super::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
 use super::service::{Hold, Rollout, Service};
 use super::task::{DesiredState, Slot, Task, TaskState, Waiting};
@@ -21,10 +20,8 @@ const LONGEST_STARTUP: Nanos = Nanos::from_secs(60);
 const LONGEST_DETACH: Nanos = Nanos::from_secs(5);
 /// How much longer than its predecessor a task may take to start on top of an updated dependency.
 const RECOVERY_GRACE: Nanos = Nanos::from_secs(45);
-/// How long a release waits to see whether a service that is never restarted exits.
-const ONE_SHOT_WAIT: Nanos = Nanos::from_secs(60);
-/// The same for one that has completed before.
-const KNOWN_ONE_SHOT_WAIT: Nanos = Nanos::from_secs(600);
+/// How long a release waits to see whether a new service that is never restarted exits.
+const FIRST_ONE_SHOT_WAIT: Nanos = Nanos::from_secs(60);
 /// How long the report of a task's exit may take to arrive.
 const REPORT_LATENCY: Nanos = Nanos(500_000_000);
 
@@ -123,11 +120,10 @@ impl State {
                 };
                 if let Some(failure) = assessor.broken_by_dependency(it, &updated) {
                     *it = failure;
-                } else if it.is_converged()
-                    && progress.changed.contains(&it.service.id)
-                    && let Some(running) = assessor.running_one_shot()
+                } else if progress.changed.contains(&it.service.id)
+                    && let Some(unfinished) = assessor.unfinished_one_shot(it)
                 {
-                    *it = running;
+                    *it = unfinished;
                 }
             }
         }
@@ -391,46 +387,56 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    /// Detects a task that will probably exit, so that its exit code decides the release. The wait is
+    /// Detects a service that will probably exit, so that its exit code decides the release. The wait is
     /// limited, because a worker may have the same spec.
-    fn running_one_shot(&self) -> Option<Convergence<'a>> {
+    fn unfinished_one_shot(&self, current: &Convergence<'a>) -> Option<Convergence<'a>> {
         let service = self.service;
-        let is_awaited = self.state.dependents_of(service.name()).next().is_some();
-        if is_awaited || !may_run_once(&service.spec) {
+        let is_waiting = matches!(
+            current.phase,
+            Phase::Converged(_) | Phase::Starting | Phase::Progressing
+        );
+        let is_idle = service.stopped || service.is_skipped();
+        if !is_waiting || is_idle || !may_run_once(&service.spec) || self.state.runs_once(service) {
             return None;
         }
-        let wait = match self.previous_run() {
-            Some(task) if task.status.state == TaskState::Complete && task.ended_by_itself() => {
-                KNOWN_ONE_SHOT_WAIT
-            }
-            Some(task) if !task.ended_by_itself() => return None,
-            _ => ONE_SHOT_WAIT,
+        let wait = self.one_shot_wait()?;
+        let attempts = || {
+            self.tasks()
+                .filter(|it| it.spec_version == service.spec_version)
         };
-        let task = self.tasks().find(|task| {
-            task.meta.created_at >= self.since
-                && task.is_serving()
-                && task.running_since.is_some_and(|at| self.now < at + wait)
-        })?;
-        let detail = format!(
-            "it is never restarted, so the release waits up to {wait} for it to exit, and then takes it \
-             for a worker"
-        );
-        Some(self.result(Phase::Progressing, &detail, Some(task)))
+        let task = attempts().find(|it| it.is_wanted() && !it.has_ended())?;
+        if let Some(exited) = self
+            .last_exit(self.since)
+            .filter(|_| task.restarts.count >= CRASH_LOOP_EXITS)
+        {
+            let detail = format!("a task keeps failing: {}", exit_reason(exited));
+            return Some(self.result(
+                Phase::CrashLooping(exited.status.applied_at),
+                &detail,
+                Some(exited),
+            ));
+        }
+        let is_running = task.running_since.is_some_and(|at| self.now < at + wait);
+        let detail =
+            format!("waiting up to {wait} for it to exit, after which it counts as a worker");
+        (is_running && current.is_converged())
+            .then(|| self.result(Phase::Progressing, &detail, Some(task)))
     }
 
-    /// Returns the last task from before the release that has run the same command.
-    fn previous_run(&self) -> Option<&'a Task> {
-        let current = &self.service.spec.task_template.container_spec;
-        let has_same_command = |task: &&Task| {
-            self.service.spec_at(task.spec_version).is_some_and(|spec| {
-                let earlier = &spec.task_template.container_spec;
-                earlier.command == current.command && earlier.args == current.args
-            })
-        };
-        self.tasks()
-            .filter(|task| task.meta.created_at < self.since && task.running_since.is_some())
-            .filter(has_same_command)
-            .max_by_key(|task| task.meta.created_at)
+    /// Returns how long the service may take to exit, or `None` if its earlier runs suggest a worker.
+    fn one_shot_wait(&self) -> Option<Nanos> {
+        let spec = &self.service.spec;
+        let runs = || self.state.ended_runs(self.service, spec);
+        if runs().any(|run| run.length > LONGEST_ONE_SHOT) {
+            return None;
+        }
+        if runs().any(|run| run.task.status.state == TaskState::Complete) {
+            return Some(LONGEST_ONE_SHOT);
+        }
+        let was_worker = runs().any(|run| {
+            !run.task.has_failed() && (run.length >= FIRST_ONE_SHOT_WAIT || !can_complete(run.spec))
+        });
+        (never_restarts(spec) && !was_worker).then_some(FIRST_ONE_SHOT_WAIT)
     }
 
     /// Returns whether an exit with 0 is a success. For a server it is not, whatever its restart policy is.
@@ -544,8 +550,7 @@ impl<'a> Assessor<'a> {
     /// Leaves out the slots that were given up, such as those of a global service on lost nodes.
     fn newest_task_by_slot(&self) -> BTreeMap<Slot, &'a Task> {
         let mut newest = self.state.newest_tasks(self.service.id);
-        let policy = self.service.spec.task_template.restart_policy.as_ref();
-        let never_restarts = policy.is_some_and(|it| it.condition() == RestartCondition::None);
+        let never_restarts = never_restarts(&self.service.spec);
         newest.retain(|slot, task| {
             // Such a task gets no successor when it loses its node.
             let is_final = never_restarts

@@ -3,14 +3,23 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::{Nanos, ServiceSpec};
 
 use super::service::Service;
 use super::task::{DesiredState, Task, TaskState};
 use crate::{Feature, State};
+
+/// A longer run shows that a service is a worker, even if it has ended with 0.
+pub(super) const LONGEST_ONE_SHOT: Nanos = Nanos::from_secs(600);
+
+pub(super) struct EndedRun<'a> {
+    pub(super) task: &'a Task,
+    pub(super) spec: &'a ServiceSpec,
+    pub(super) length: Nanos,
+}
 
 /// Returns whether a task of this spec stays finished after it has exited with 0.
 pub fn can_complete(spec: &ServiceSpec) -> bool {
@@ -18,16 +27,21 @@ pub fn can_complete(spec: &ServiceSpec) -> bool {
     spec.mode.is_job() || policy.is_some_and(|it| it.condition() != RestartCondition::Any)
 }
 
-/// Returns whether a service that is not declared as a job looks like one: it is never restarted, and
-/// has neither clients nor a health check.
+/// Returns whether a service that is not declared as a job looks like one: it stays finished after an
+/// exit with 0, and has neither clients nor a health check.
 pub fn may_run_once(spec: &ServiceSpec) -> bool {
-    let policy = spec.task_template.restart_policy.as_ref();
     let check = spec.task_template.container_spec.healthcheck.as_ref();
-    policy.is_some_and(|policy| policy.condition() == RestartCondition::None)
+    can_complete(spec)
         && !spec.mode.is_job()
+        && !spec.is_workload()
         && !spec.has_routes()
         && spec.ports().is_empty()
         && check.is_none_or(|check| check.test.first().is_none_or(|kind| kind == "NONE"))
+}
+
+pub fn never_restarts(spec: &ServiceSpec) -> bool {
+    let policy = spec.task_template.restart_policy.as_ref();
+    policy.is_some_and(|policy| policy.condition() == RestartCondition::None)
 }
 
 /// Returns whether a service that runs once only generates files for others, as `collectstatic` does.
@@ -50,6 +64,23 @@ pub fn generates_files<'a>(
     spec.swarmr.iter().all(|it| it.depends_on.is_empty())
         && written.peek().is_some()
         && written.all(|mount| mount.is_named_volume() && is_only_read(mount))
+}
+
+/// Returns the volumes that a migration writes to, and that a server among `specs` mounts.
+pub fn shared_volumes<'a>(
+    migration: &'a ServiceSpec,
+    specs: impl Iterator<Item = &'a ServiceSpec> + Clone,
+) -> impl Iterator<Item = &'a Mount> {
+    let written = migration.named_volumes().filter(|mount| !mount.read_only);
+    written.filter(move |mount| {
+        specs.clone().any(|spec| {
+            spec.name != migration.name
+                && spec
+                    .named_volumes()
+                    .any(|other| other.source == mount.source)
+                && !runs_once(spec, specs.clone())
+        })
+    })
 }
 
 /// Returns whether `spec` is a job without a schedule, or one of `others` waits for its completion.
@@ -87,12 +118,44 @@ impl State {
         !service.spec.is_workload() && runs_once(&service.spec, specs)
     }
 
-    /// Returns whether a service runs once, and may change data in ways that an earlier release cannot repeat.
-    pub(crate) fn is_skipped_by_rollbacks(&self, service: &Service) -> bool {
-        let stack = service.spec.stack().into_iter();
+    /// Returns whether a rollback to `spec` must not run it: it runs once, and may change data in ways that
+    /// cannot be repeated.
+    pub fn is_skipped_by_rollback(&self, service: &Service, spec: &ServiceSpec) -> bool {
+        let stack = spec.stack().into_iter();
         let members = stack.flat_map(|stack| self.stack_services(stack));
         let specs = Vec::from_iter(members.map(|member| &*member.spec));
-        self.runs_once(service) && !generates_files(&service.spec, specs.iter().copied())
+        (self.runs_once(service) || self.has_completed(service, spec))
+            && !generates_files(spec, specs.iter().copied())
+    }
+
+    /// Returns whether `spec` has proved to be a one-shot, although nothing declares that. Another image
+    /// proves nothing, because a broken worker may exit with 0 too.
+    pub fn has_completed(&self, service: &Service, spec: &ServiceSpec) -> bool {
+        let wanted = &spec.task_template.container_spec;
+        may_run_once(spec)
+            && self.ended_runs(service, spec).any(|run| {
+                let own = &run.spec.task_template.container_spec;
+                run.task.status.state == TaskState::Complete
+                    && run.length <= LONGEST_ONE_SHOT
+                    && (&own.image, &own.env) == (&wanted.image, &wanted.env)
+            })
+    }
+
+    /// Returns a service's ended tasks that had the command of `spec`.
+    pub(super) fn ended_runs<'a>(
+        &'a self,
+        service: &'a Service,
+        spec: &'a ServiceSpec,
+    ) -> impl Iterator<Item = EndedRun<'a>> {
+        let wanted = &spec.task_template.container_spec;
+        self.tasks_of(service.id).filter_map(move |task| {
+            let spec = service.spec_at(task.spec_version)?;
+            let own = &spec.task_template.container_spec;
+            let ended_at = task.status.applied_at;
+            let length = ended_at - task.running_since.unwrap_or(ended_at);
+            let is_same = own.command == wanted.command && own.args == wanted.args;
+            (is_same && task.has_ended()).then_some(EndedRun { task, spec, length })
+        })
     }
 
     /// Returns the tasks that must be left to finish, if the service is a migration.

@@ -105,7 +105,7 @@ impl State {
         if commit.skips_migrations {
             skipped.extend(written.iter().filter(|id| {
                 next.service(**id)
-                    .is_some_and(|it| next.is_skipped_by_rollbacks(it))
+                    .is_some_and(|it| next.is_skipped_by_rollback(it, &it.spec))
             }));
         }
         for id in skipped {

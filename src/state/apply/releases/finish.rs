@@ -177,7 +177,7 @@ impl State {
         for id in &changed {
             if self
                 .service(*id)
-                .is_some_and(|it| self.is_skipped_by_rollbacks(it))
+                .is_some_and(|it| self.is_skipped_by_rollback(it, &it.spec))
             {
                 self.skip_migration(index, at, *id);
             }

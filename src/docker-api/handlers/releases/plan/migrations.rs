@@ -1,7 +1,9 @@
 //! Which migrations are safe to run. An older one than the last may refuse or damage the schema.
 
 use swarmr_spec::ServiceSpec;
-use swarmr_state::objects::migration::{generates_files, may_run_once, runs_once};
+use swarmr_state::objects::migration::{
+    generates_files, may_run_once, never_restarts, runs_once, shared_volumes,
+};
 use swarmr_state::objects::release::Release;
 use swarmr_state::objects::task::TaskState;
 
@@ -11,15 +13,20 @@ impl Planner<'_> {
     pub(super) fn has_outdated_migration(&self, target: &Release) -> bool {
         let specs = || target.services.iter().map(|service| &*service.spec);
         specs().any(|spec| {
-            runs_once(spec, specs())
+            (runs_once(spec, specs()) || self.has_completed(spec))
                 && !generates_files(spec, specs())
                 && !self.is_current_migration(spec)
         })
     }
 
+    pub(super) fn has_completed(&self, spec: &ServiceSpec) -> bool {
+        let service = self.state.service_named(&spec.name);
+        service.is_some_and(|service| self.state.has_completed(service, spec))
+    }
+
     /// A service that is never restarted may be a worker, so a release cannot wait for it without a limit.
     pub(super) fn note_unawaited(&mut self, spec: &ServiceSpec) {
-        if may_run_once(spec) {
+        if may_run_once(spec) && never_restarts(spec) {
             self.preview.notes.push(format!(
                 "the release can succeed while service {} is running; if it must complete, set \
                  deploy.mode: replicated-job",
@@ -31,14 +38,9 @@ impl Planner<'_> {
     /// Lists the volumes that a skipped migration shares with servers. Nothing shows whether they hold a
     /// database, which must stay as it is, or generated files, which must match the code.
     pub(super) fn note_newer_volumes(&mut self, migration: &ServiceSpec, specs: &[ServiceSpec]) {
-        for mount in migration.named_volumes().filter(|mount| !mount.read_only) {
-            let is_shared = specs.iter().any(|spec| {
-                spec.named_volumes()
-                    .any(|other| other.source == mount.source)
-                    && !runs_once(spec, specs.iter())
-            });
+        for mount in shared_volumes(migration, specs.iter()) {
             let volumes = &mut self.preview.newer_volumes;
-            if is_shared && !volumes.contains(&mount.source) {
+            if !volumes.contains(&mount.source) {
                 volumes.push(mount.source.clone());
                 self.preview.warnings.push(format!(
                     "volume {} keeps what a newer release of service {} wrote to it; --run-migrations \
