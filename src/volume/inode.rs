@@ -191,12 +191,19 @@ impl Inode {
 
     pub(crate) fn metadata(&self, path: &TreePath) -> Result<Metadata> {
         Ok(Metadata {
+            xattrs: self.xattrs(path)?,
+            ..self.metadata_without_xattrs()
+        })
+    }
+
+    pub(crate) fn metadata_without_xattrs(&self) -> Metadata {
+        Metadata {
             mode: self.stat.mode() & PERMISSION_BITS,
             uid: self.stat.uid(),
             gid: self.stat.gid(),
             modified: self.modified(),
-            xattrs: self.xattrs(path)?,
-        })
+            xattrs: Xattrs::new(),
+        }
     }
 
     fn xattrs(&self, path: &TreePath) -> Result<Xattrs> {

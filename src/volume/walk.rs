@@ -6,9 +6,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_128;
 
 use crate::budget::Budget;
-use crate::entry::Time;
+use crate::entry::Metadata;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
@@ -129,35 +130,36 @@ pub(crate) fn data_bytes(root: &Inode, proceed: &mut dyn FnMut() -> Result<()>) 
     Ok(total)
 }
 
-/// The size and age of a tree, which are the same for a copy on any file system.
+/// The size and metadata of a tree, which are the same for a copy on any file system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeSize {
     /// The root and all directory entries below it.
     pub entries: u64,
     /// The total length of the regular files, including holes and counting hard links once.
     pub bytes: u64,
-    /// The wrapping sum of those files' modification times in nanoseconds, which any write changes.
-    /// `None` in a record that lacks it.
+    /// A checksum of the owners, the modes and the files' modification times, which any write changes.
+    /// It is stored, so its formula must stay. `None` in a record that lacks it.
     #[serde(default)]
-    pub modified: Option<u64>,
+    pub metadata: Option<u64>,
 }
 
 impl TreeSize {
     pub(crate) const EMPTY: Self = Self {
         entries: 0,
         bytes: 0,
-        modified: Some(0),
+        metadata: Some(0),
     };
 
-    pub(crate) fn add_file(&mut self, bytes: u64, modified: Time) {
-        self.bytes = self.bytes.saturating_add(bytes);
-        if let Some(sum) = self
-            .modified
-            .as_mut()
-            .filter(|_| !modified.may_be_clamped())
-        {
-            *sum = sum.wrapping_add_signed(modified.seconds * 1_000_000_000 + modified.nanos);
-        }
+    /// Adds an inode, which has a `length` if it is a regular file.
+    pub(crate) fn add_inode(&mut self, length: Option<u64>, metadata: &Metadata) {
+        self.bytes = self.bytes.saturating_add(length.unwrap_or(0));
+        let modified =
+            Some(metadata.modified).filter(|it| length.is_some() && !it.may_be_clamped());
+        let nanos = modified.map_or(0, |time| time.seconds * 1_000_000_000 + time.nanos);
+        let owner = u64::from(metadata.uid) << 32 | u64::from(metadata.gid);
+        let fields = [owner, metadata.mode.into(), nanos.cast_unsigned()].map(u64::to_le_bytes);
+        let hash = XxHash3_128::oneshot(fields.as_flattened()) as u64;
+        self.metadata = self.metadata.map(|sum| sum.wrapping_add(hash));
     }
 }
 
@@ -166,13 +168,10 @@ pub fn tree_size(root: &Path) -> Result<TreeSize> {
     let mut size = TreeSize::EMPTY;
     walk(&Inode::root(root)?, &mut |visit| {
         size.entries += 1;
-        let stat = &visit.inode.stat;
-        if visit.link_to.is_none() && stat.is_file() {
-            let modified = Time {
-                seconds: stat.mtime(),
-                nanos: stat.mtime_nsec(),
-            };
-            size.add_file(stat.len(), modified);
+        if visit.link_to.is_none() {
+            let stat = &visit.inode.stat;
+            let length = stat.is_file().then_some(stat.len());
+            size.add_inode(length, &visit.inode.metadata_without_xattrs());
         }
         Ok(())
     })?;

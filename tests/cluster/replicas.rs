@@ -280,6 +280,7 @@ fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
         for (damage, reason) in [
             ("truncate --size 1", "4 of its bytes"),
             ("printf FIRST | tee", "files of rows have changed"),
+            ("chown 999", "files of rows have changed"),
         ] {
             pair.sync("rows")?;
             pair.sh(&format!("{damage} {file}"))?;
@@ -295,28 +296,48 @@ fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
     });
 }
 
-#[test]
-fn extended_an_automatic_failover_to_a_truncated_replica_can_be_undone() {
-    Pair::run(|pair| {
-        pair.create_database(&format!(
-            "--strict-single --volume-replicate rows:{ON_REQUEST},auto-failover=2h"
-        ))?;
-        pair.sync("rows")?;
-        pair.sh(&format!(
-            "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
-        ))?;
-        pair.worker().link_down()?;
-        eventually("the status has the cause", 3 * WAIT_LIMIT, || {
-            let status = pair.manager().sh("swarmr status")?;
-            ensure!(status.stdout.contains("4 of its bytes"), "{status}");
-            Ok(())
-        })?;
+/// Has an automatic failover meet a truncated replica, and waits until its promotion has failed.
+fn fail_promotion(pair: &Pair) -> Result<()> {
+    pair.create_database(&format!(
+        "--strict-single --volume-replicate rows:{ON_REQUEST},auto-failover=2h"
+    ))?;
+    pair.sync("rows")?;
+    pair.sh(&format!(
+        "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
+    ))?;
+    pair.worker().link_down()?;
+    eventually("the status has the cause", 3 * WAIT_LIMIT, || {
+        let status = pair.manager().sh("swarmr status")?;
+        ensure!(status.stdout.contains("4 of its bytes"), "{status}");
+        Ok(())
+    })
+}
 
+#[test]
+fn extended_a_failed_promotion_can_be_undone() {
+    Pair::run(|pair| {
+        fail_promotion(pair)?;
         pair.worker().link_up()?;
         pair.wait_for_worker("Ready")?;
         pair.sh("swarmr volume bind rows h2")?;
         pair.wait_for_task("db", pair.worker())?;
         check_rows(pair.worker(), "rows", &["first"])
+    });
+}
+
+#[test]
+fn extended_a_restore_ends_a_failed_promotion_and_keeps_its_replica() {
+    Pair::run(|pair| {
+        fail_promotion(pair)?;
+        let folder = tempfile::tempdir()?;
+        fs::write(folder.path().join("saved"), "saved")?;
+        pair.sh(&format!(
+            "tar -C {} -c saved | swarmr volume restore --stop --force rows",
+            folder.path().display()
+        ))?;
+        wait_for_container(pair.manager())?;
+        check_rows(pair.manager(), "rows", &["saved"])?;
+        pair.wait_for_output("swarmr volume ls --deleted --format {{.Name}}", "rows")
     });
 }
 

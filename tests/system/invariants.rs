@@ -310,12 +310,6 @@ impl Run {
                  {{ swarmr volume rm team_pvc-app; swarmr volume release team_pvc-app; }}; }} &>/dev/null",
                 workload.remove()
             );
-            // A promotion cannot finish once the test has removed its volume, and the refusal of an
-            // undelete then advises a release.
-            let is_promoting = |it: Value| it["LastFailover"]["Pending"] == true;
-            if self.model(workload).is_lost && self.volume(workload).is_ok_and(is_promoting) {
-                scripts.push(format!("{free}; swarmr volume release {volume} >&2"));
-            }
             for DeletedVolume { id, node, .. } in deleted.iter().filter(|it| it.name == volume) {
                 scripts.push(format!(
                     "{free}; swarmr volume undelete --force --id {id} {volume} && {}",

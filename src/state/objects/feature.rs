@@ -127,6 +127,8 @@ features! {
         ErrorsOfEarlierStates;
         /// A restored binding yields to a replica of a later one.
         LaterReplicas;
+        /// A restore, an undelete or a release can take the place of a pending promotion.
+        AbandonedPromotions;
         /// A node checks its replica before a failover.
         ReplicaChecks;
         /// The holder of a replica knows the services that would follow a failover.

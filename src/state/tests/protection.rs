@@ -401,8 +401,10 @@ fn a_failover_is_pending_until_the_target_reports_the_promoted_copy() {
         log.protection_of(2).replicas[0].recorded_snapshot,
         Some(SNAPSHOT_AT)
     );
+    // A restore may take the place of the promotion, but it may fail too.
     let restored = log.act_on_rows(VolumeAction::Restore { node: node(2) });
-    assert!(matches!(restored, Reply::Rejected(_)), "{restored:?}");
+    assert_eq!(restored, Reply::Done);
+    assert!(log.state.is_being_promoted("rows"));
 
     log.list_rows(2, Some(log.current_record()));
     let binding = log.state.volume_binding("rows").unwrap();

@@ -14,6 +14,7 @@ use super::patch::Patch;
 use super::scrub::Scrub;
 use super::wire::{Channel, Message, unexpected};
 use crate::TreeSize;
+use crate::entry::Kind;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
@@ -64,8 +65,8 @@ impl Target {
         let mut size = TreeSize::EMPTY;
         for record in self.index.records.values() {
             size.entries += 1;
-            if let Some(bytes) = record.file_size() {
-                size.add_file(bytes, record.entry.metadata.modified);
+            if !matches!(record.entry.kind, Kind::HardLink(_)) {
+                size.add_inode(record.file_size(), &record.entry.metadata);
             }
         }
         size

@@ -47,8 +47,8 @@ pub(super) async fn find_damage(
         lost_bytes: expected.bytes.saturating_sub(found.bytes),
         tree: tree.clone(),
     };
-    let was_written = expected.modified.is_some() && expected.modified != found.modified;
-    Ok((damage.lost_files > 0 || damage.lost_bytes > 0 || was_written).then_some(damage))
+    let has_changed = expected.metadata.is_some() && expected.metadata != found.metadata;
+    Ok((damage.lost_files > 0 || damage.lost_bytes > 0 || has_changed).then_some(damage))
 }
 
 impl Volumes {
@@ -78,7 +78,10 @@ impl Volumes {
                 // A round may have added a generation meanwhile, and recycled this tree.
                 let newest = self.newest_generation(volumes, snapshot_at).await?;
                 let is_newest = newest.is_some_and(|newest| newest.trees == generation.trees);
-                return Ok(is_newest.then(|| damage.to_string()));
+                let tree = damage.tree.display();
+                return Ok(
+                    is_newest.then(|| format!("{damage}. The remaining files are in {tree}"))
+                );
             }
         }
         Ok(None)

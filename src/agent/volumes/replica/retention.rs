@@ -75,7 +75,9 @@ impl Volumes {
         ) else {
             return Ok(());
         };
-        if self.has_taken_over(name, settings.identity).await? {
+        // If a promotion has left its tree behind, the volume has other content, such as a backup's.
+        let was_abandoned = generation.manifest.promoted_for.is_some();
+        if !was_abandoned && self.has_taken_over(name, settings.identity).await? {
             return self.with_store(move |store| store.discard(&tree)).await;
         }
         if !self.trash_replica(name, tree.clone(), settings).await? {

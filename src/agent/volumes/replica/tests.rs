@@ -425,7 +425,7 @@ async fn a_replica_that_has_lost_data_is_not_promoted() {
     let size = swarmr_volume::TreeSize {
         entries: 2,
         bytes: 1,
-        modified: None,
+        metadata: None,
     };
     let counted = Manifest {
         sizes: GROUP.map(|name| (name.to_owned(), size)).into(),

@@ -19,7 +19,7 @@ use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::Setting;
 use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
 use swarmr_state::{Feature, Op, Reply, State};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::node;
 use crate::HandlerResult;
@@ -80,7 +80,6 @@ pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> H
         Some(text) => instant(text, api.control.cluster_time(&state))?,
         None => plan.snapshot_at,
     };
-    check_replica(api, &state, name, &plan).await?;
     let change = ProtectionChange::Failover {
         name: name.to_owned(),
         node: plan.to,
@@ -98,6 +97,7 @@ async fn check_replica(
     state: &State,
     name: &str,
     plan: &FailoverPlan,
+    deadline: Instant,
 ) -> Result<(), ApiError> {
     let holder = state.node(plan.to);
     if !holder.is_some_and(|node| node.description.supports(Feature::ReplicaChecks)) {
@@ -112,13 +112,13 @@ async fn check_replica(
         framing::send(&mut stream, &request).await.ok()?;
         framing::receive(&mut stream).await.ok()
     };
-    let reply = timeout(REPLICA_CHECK_TIMEOUT, exchange).await;
+    let reply = timeout_at(deadline, exchange).await;
     let Ok(Some(ArchiveMessage::Error(ArchiveError::Conflict(reason)))) = reply else {
         return Ok(());
     };
     let problem = format!(
         "its replica on node {} is unusable, because {reason}. If node {} still has the volume, `swarmr \
-         volume sync {name}` repairs the replica. Otherwise choose another with --node, or restore a backup",
+         volume sync {name}` repairs the replica. Otherwise use another replica or a backup, if there is one",
         state.volume_host(name, plan.to),
         state.volume_host(name, plan.from),
     );
@@ -134,7 +134,7 @@ pub(crate) fn failover_response(state: &State, name: &str) -> HandlerResult {
     reply::ok(&applied)
 }
 
-/// Returns the failover to the requested node, or else to the newest replica on whose node the
+/// Returns the failover to the requested node, or else to the newest intact replica on whose node the
 /// scheduler would run the tasks. `state` is unrestricted.
 async fn choose_replica(
     api: &Api,
@@ -153,8 +153,13 @@ async fn choose_replica(
         snapshot_at: first.snapshot_at,
         force,
     }))?;
-    let Err(rejection) = compute::dry_run(|| api.control.check_failover(state, &first)).await
-    else {
+    let deadline = Instant::now() + REPLICA_CHECK_TIMEOUT;
+    let check = async |plan: &FailoverPlan| {
+        let placed = compute::dry_run(|| api.control.check_failover(state, plan)).await;
+        placed.map_err(|rejection| api.conceal_rejection(rejection))?;
+        check_replica(api, state, name, plan, deadline).await
+    };
+    let Err(refusal) = check(&first).await else {
         return Ok(first);
     };
     let protection = state.protection(name).filter(|_| requested.is_none());
@@ -166,12 +171,11 @@ async fn choose_replica(
         .collect();
     others.sort_by_key(|plan| std::cmp::Reverse(plan.snapshot_at));
     for plan in others {
-        let checked = compute::dry_run(|| api.control.check_failover(state, &plan)).await;
-        if checked.is_ok() {
+        if check(&plan).await.is_ok() {
             return Ok(plan);
         }
     }
-    Err(api.conceal_rejection(rejection).into())
+    Err(refusal)
 }
 
 /// Proposes a request for a backup or a sync, and responds with its ID.

@@ -52,7 +52,10 @@ impl State {
             VolumeAction::Restore { node } | VolumeAction::Undelete { node } => {
                 self.check_not_moving(name)?;
                 if self.volume_node(name) == Some(node) {
-                    self.check_not_promoting(name)?;
+                    // The promotion may have failed for good. Its replica then goes to the trash.
+                    if !self.supports(Feature::AbandonedPromotions) {
+                        self.check_not_promoting(name)?;
+                    }
                     if matches!(action, VolumeAction::Restore { .. }) {
                         self.check_replicas_renewable(name, node)?;
                         // The request may yet fail, so later levels leave this to `ContentReplaced`.
@@ -159,10 +162,12 @@ impl State {
         }
         let is_in_use = |node: &NodeId| {
             let stays = self.node(*node).is_some_and(|it| it.takes_tasks());
-            // A task may be waiting on the node for a volume that has disappeared.
+            // A task may be waiting on the node for a volume that has disappeared, or was never promoted.
             let is_missing = self.supports(Feature::MissingVolumeRelease)
                 && self.volume_node(name) == Some(*node)
-                && self.is_volume_missing(name);
+                && (self.is_volume_missing(name)
+                    || (self.supports(Feature::AbandonedPromotions)
+                        && self.is_being_promoted(name)));
             stays && !is_missing && self.is_volume_mounted_on(name, *node)
         };
         let (used, lost): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(is_in_use);

@@ -163,6 +163,9 @@ impl VolumeWait {
             VolumeProblem::Recreated => format!(
                 "volume {volume} has disappeared from node {hostname}, and another volume has taken its name"
             ),
+            VolumeProblem::Diverged { hostname } if self.loss_advice.is_some() => {
+                format!("{location}, but a replica on node {hostname} has later data")
+            }
             VolumeProblem::Diverged { hostname } => {
                 format!("{location}, but the copy on node {hostname} was used later")
             }
