@@ -23,10 +23,12 @@ pub(super) fn add_source_routing<A: Address>(
     ruleset: &mut Ruleset,
 ) -> FilterRules {
     let is_v4 = A::FAMILY == Family::V4;
-    let mut addresses = Collection::new(&format!("type ifname . {}", A::FAMILY.kind()));
+    let mut addresses = Collection::new(&format!("type {}", A::FAMILY.kind()));
+    let mut uplinks = Collection::new(&format!("type ifname . {}", A::FAMILY.kind()));
     for (interface, address) in inputs.source_routed {
         if address.is_ipv4() == is_v4 {
-            addresses.insert(format!("{} . {address}", quoted(interface)));
+            addresses.insert(address);
+            uplinks.insert(format!("{} . {address}", quoted(interface)));
         }
     }
     if addresses.elements.is_empty() {
@@ -34,13 +36,20 @@ pub(super) fn add_source_routing<A: Address>(
     }
     let collections = &mut ruleset.collections;
     collections.insert("source_routed".to_owned(), addresses);
+    collections.insert("uplinks".to_owned(), uplinks);
     let ip = A::FAMILY.nft_keyword();
-    let restore = format!("ct mark {MARK:#x} {ip} saddr set ct original {ip} daddr accept");
+    let restore = format!("{ip} saddr set ct original {ip} daddr accept");
     if let Some(reply) = ruleset.chains.get_mut("reply") {
-        reply.rules.insert(0, restore.clone());
+        reply
+            .rules
+            .insert(0, format!("ct mark {MARK:#x} {restore}"));
     }
     // The host's own ICMP errors, such as "fragmentation needed", are routed again after this chain.
-    let errors = [format!("ct direction reply {restore}")];
+    // One about a first packet precedes the mark.
+    let errors = [format!(
+        "ct state related ct direction reply ct status dnat oifname != @container_bridges \
+         ct original {ip} daddr @source_routed {restore}"
+    )];
     let errors = Chain::hooked("route hook output priority -150", errors);
     ruleset.add_chains([("source_routed_errors", errors)]);
     // The bridges now accept the host's addresses as a source, which containers must not forge.
@@ -48,7 +57,7 @@ pub(super) fn add_source_routing<A: Address>(
         Vec::from_iter(is_v4.then(|| "iifname @bridges fib saddr type local drop".to_owned()));
     // A connection that the host's own rules have marked is routed by that mark.
     let mark = format!(
-        "ct status dnat ct mark 0 oifname @bridges iifname . ct original {ip} daddr @source_routed \
+        "ct status dnat ct mark 0 oifname @bridges iifname . ct original {ip} daddr @uplinks \
          ct mark set {MARK:#x}"
     );
     let forward = input.iter().cloned().chain([mark]).collect();

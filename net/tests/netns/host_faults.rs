@@ -95,7 +95,7 @@ fn replies_leave_by_the_source_routed_interface_of_their_request() {
     let address6: Ipv6Addr = "fd51::2".parse().unwrap();
     assert_eq!(read_response(&outside, address6, 8001), "c fd13::7");
     // The first datagram that is too large for the overlay teaches the client the path's MTU.
-    drop(datagrams.request_with_length(1_472));
+    drop(UdpClient::new(&outside, address, 8002).request_with_length(1_472));
     let route = exec(&outside, "ip", &format!("route get {address}"));
     assert!(route.contains(" mtu "), "{route}");
 
