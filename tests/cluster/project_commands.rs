@@ -415,6 +415,60 @@ fn the_status_warns_of_a_service_that_repeats_for_lack_of_a_restart_policy() -> 
 }
 
 #[test]
+fn a_worker_is_no_one_shot_because_one_of_its_releases_has_exited() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line)?.ok();
+    for image in ["worker:1", "once:2", "worker:3"] {
+        let services = json!({"worker": {"image": image, "restart": "on-failure"}});
+        let output = deploy_services(&local[0], folder.path(), services)?;
+        assert!(
+            output.succeeded() && !output.stderr.contains("to exit"),
+            "{output}"
+        );
+    }
+    swarmr("rollback --to 1")?;
+    let running = "service ps --filter desired-state=running --format {{.Image}} shop_worker";
+    assert_eq!(swarmr(running)?, "worker:1");
+    Ok(())
+}
+
+#[test]
+fn a_release_fails_if_a_server_with_a_health_check_exits_with_0() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    for (image, works) in [("db:1", true), ("once:2", false)] {
+        let services = json!({"db": {"image": image, "restart": "on-failure", "healthcheck": {"test": "true"}}});
+        let output = deploy_services(&local[0], folder.path(), services)?;
+        assert_eq!(output.succeeded(), works, "{output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn failed_releases_never_start_the_earlier_seeder() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let deploy = |image: &str| {
+        let services = json!({"seed": {"image": image, "restart": "no"}});
+        deploy_services(&local[0], folder.path(), services)
+    };
+    deploy("once:1")?.ok()?;
+    let first = run(&local[0], "service ps --format {{.ID}} shop_seed");
+    // More than the history of tasks holds.
+    for version in 2..=8 {
+        assert!(!deploy(&format!("broken:{version}"))?.succeeded());
+        let tasks = run(
+            &local[0],
+            "service ps --format {{.ID}},{{.Image}} shop_seed",
+        );
+        let mut earlier = tasks.lines().filter(|task| task.ends_with(",once:1"));
+        assert!(earlier.all(|task| task.starts_with(&first)), "{tasks}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_worker_that_is_never_restarted_holds_up_no_later_release() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;

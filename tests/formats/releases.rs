@@ -85,6 +85,7 @@ fn stack_history_formats_are_compatible_with_releases() {
         rollback_to: Some(1),
         source: source(),
         services: vec![ReleasedService {
+            has_completed: false,
             id: WEB,
             revision: 3,
             spec: Arc::new(ServiceSpec::default()),
@@ -237,6 +238,13 @@ fn release_progress_formats_are_compatible_with_releases() {
         is_rotation: true,
     };
     check_sample(&mut group, "Release", &release);
+    let completed = ReleasedService {
+        id: WEB,
+        revision: 3,
+        spec: Arc::new(ServiceSpec::default()),
+        has_completed: true,
+    };
+    check_sample(&mut group, "ReleasedService", &completed);
     check_sample(
         &mut group,
         "StagedCommit",

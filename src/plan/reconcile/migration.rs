@@ -1,13 +1,17 @@
 //! Lets a running migration finish before it is replaced or moved, and keeps a skipped one from starting.
 
-use swarmr_spec::TaskId;
+use swarmr_spec::{Nanos, TaskId};
 use swarmr_state::Task;
 use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::task::{DesiredState, Waiting};
 
+use super::depends::changing_release;
 use super::reap;
 use super::reconciler::ServiceReconciler;
 use super::wait::Wait;
+
+/// The end of a release does not make its services due.
+const RECHECK_INTERVAL: Nanos = Nanos::from_secs(1);
 
 /// Returns whether the other steps must leave the service alone.
 pub(crate) fn hold(reconciler: &mut ServiceReconciler<'_>) -> bool {
@@ -21,6 +25,10 @@ pub(crate) fn hold(reconciler: &mut ServiceReconciler<'_>) -> bool {
         !is_forced_out && !reconciler.is_lost(task)
     });
     let mut is_held = reconciler.service.is_skipped();
+    if !is_held && awaits_skip(reconciler) {
+        is_held = true;
+        reconciler.wake(reconciler.now + RECHECK_INTERVAL);
+    }
     if is_held {
         let others = reconciler
             .tasks()
@@ -49,6 +57,19 @@ pub(crate) fn hold(reconciler: &mut ServiceReconciler<'_>) -> bool {
         }
     }
     is_held
+}
+
+/// Returns whether a failed update has brought back the earlier spec, which the rollback of its release is
+/// about to skip.
+fn awaits_skip(reconciler: &ServiceReconciler<'_>) -> bool {
+    let service = reconciler.service;
+    service.was_rolled_back()
+        && changing_release(reconciler).is_some_and(|active| {
+            !active.is_rolling_back() && service.spec_written > active.progress.index
+        })
+        && reconciler
+            .state
+            .is_skipped_by_rollback(service, &service.spec)
 }
 
 fn is_outdated(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
 
 use super::job::{Job, Outcome};
-use super::migration::{LONGEST_ONE_SHOT, can_complete, may_run_once, never_restarts};
+use super::migration::{
+    LONGEST_ONE_SHOT, can_complete, has_health_check, may_run_once, never_restarts,
+};
 use super::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
 use super::service::{Hold, Rollout, Service};
 use super::task::{DesiredState, Slot, Task, TaskState, Waiting};
@@ -425,24 +427,24 @@ impl<'a> Assessor<'a> {
 
     /// Returns how long the service may take to exit, or `None` if its earlier runs suggest a worker.
     fn one_shot_wait(&self) -> Option<Nanos> {
-        let spec = &self.service.spec;
-        let runs = || self.state.ended_runs(self.service, spec);
-        if runs().any(|run| run.length > LONGEST_ONE_SHOT) {
-            return None;
+        let (service, spec) = (self.service, &self.service.spec);
+        let mut runs = self.state.ended_runs(service, spec);
+        if self.state.has_run_as_worker(service, spec) {
+            None
+        } else if runs.any(|run| run.task.status.state == TaskState::Complete) {
+            Some(LONGEST_ONE_SHOT)
+        } else {
+            never_restarts(spec).then_some(FIRST_ONE_SHOT_WAIT)
         }
-        if runs().any(|run| run.task.status.state == TaskState::Complete) {
-            return Some(LONGEST_ONE_SHOT);
-        }
-        let was_worker = runs().any(|run| {
-            !run.task.has_failed() && (run.length >= FIRST_ONE_SHOT_WAIT || !can_complete(run.spec))
-        });
-        (never_restarts(spec) && !was_worker).then_some(FIRST_ONE_SHOT_WAIT)
     }
 
     /// Returns whether an exit with 0 is a success. For a server it is not, whatever its restart policy is.
     fn may_finish(&self) -> bool {
         let spec = &self.service.spec;
-        can_complete(spec) && (!is_server(spec) || self.state.runs_once(self.service))
+        let has_served =
+            || has_health_check(spec) && self.state.has_run_as_worker(self.service, spec);
+        can_complete(spec)
+            && (self.state.runs_once(self.service) || !(is_server(spec) || has_served()))
     }
 
     /// Returns the last attempt in the task's slot that has ended, unless its successor should run by now.

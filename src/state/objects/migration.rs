@@ -8,6 +8,7 @@ use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, ServiceSpec};
 
+use super::release::{ReleaseStatus, ReleasedService};
 use super::service::Service;
 use super::task::{DesiredState, Task, TaskState};
 use crate::{Feature, State};
@@ -17,8 +18,8 @@ pub(super) const LONGEST_ONE_SHOT: Nanos = Nanos::from_secs(600);
 
 pub(super) struct EndedRun<'a> {
     pub(super) task: &'a Task,
-    pub(super) spec: &'a ServiceSpec,
-    pub(super) length: Nanos,
+    spec: &'a ServiceSpec,
+    length: Nanos,
 }
 
 /// Returns whether a task of this spec stays finished after it has exited with 0.
@@ -30,13 +31,17 @@ pub fn can_complete(spec: &ServiceSpec) -> bool {
 /// Returns whether a service that is not declared as a job looks like one: it stays finished after an
 /// exit with 0, and has neither clients nor a health check.
 pub fn may_run_once(spec: &ServiceSpec) -> bool {
-    let check = spec.task_template.container_spec.healthcheck.as_ref();
     can_complete(spec)
         && !spec.mode.is_job()
         && !spec.is_workload()
         && !spec.has_routes()
         && spec.ports().is_empty()
-        && check.is_none_or(|check| check.test.first().is_none_or(|kind| kind == "NONE"))
+        && !has_health_check(spec)
+}
+
+pub(super) fn has_health_check(spec: &ServiceSpec) -> bool {
+    let check = spec.task_template.container_spec.healthcheck.as_ref();
+    check.is_some_and(|check| check.test.first().is_some_and(|kind| kind != "NONE"))
 }
 
 pub fn never_restarts(spec: &ServiceSpec) -> bool {
@@ -128,17 +133,50 @@ impl State {
             && !generates_files(spec, specs.iter().copied())
     }
 
-    /// Returns whether `spec` has proved to be a one-shot, although nothing declares that. Another image
-    /// proves nothing, because a broken worker may exit with 0 too.
+    /// Returns whether `spec` has proved to be a one-shot in a release, although nothing declares that.
+    /// Another image proves nothing, because a broken worker may exit with 0 too.
     pub fn has_completed(&self, service: &Service, spec: &ServiceSpec) -> bool {
-        let wanted = &spec.task_template.container_spec;
         may_run_once(spec)
-            && self.ended_runs(service, spec).any(|run| {
-                let own = &run.spec.task_template.container_spec;
-                run.task.status.state == TaskState::Complete
-                    && run.length <= LONGEST_ONE_SHOT
-                    && (&own.image, &own.env) == (&wanted.image, &wanted.env)
+            && self.successful_releases_of(spec).any(|it| it.has_completed)
+            && !self.has_run_as_worker(service, spec)
+    }
+
+    /// Returns whether the command of `spec` has run for long, or until it was replaced.
+    pub(super) fn has_run_as_worker(&self, service: &Service, spec: &ServiceSpec) -> bool {
+        self.ended_runs(service, spec).any(|run| {
+            let was_stopped = run.task.running_since.is_some() && !run.task.ended_by_itself();
+            // A failed or superseded release stops a one-shot too.
+            let was_live = || {
+                !can_complete(run.spec) || self.successful_releases_of(run.spec).next().is_some()
+            };
+            run.length > LONGEST_ONE_SHOT || (was_stopped && was_live())
+        })
+    }
+
+    /// Returns a service's entries in the successful releases that ran the same program as `spec`.
+    fn successful_releases_of<'a>(
+        &'a self,
+        spec: &'a ServiceSpec,
+    ) -> impl Iterator<Item = &'a ReleasedService> {
+        let history = spec.stack().and_then(|stack| self.stack_history(stack));
+        let releases = history.into_iter().flat_map(|history| &history.releases);
+        let program = |spec: &'a ServiceSpec| {
+            let container = &spec.task_template.container_spec;
+            (
+                &spec.name,
+                &container.image,
+                &container.command,
+                &container.args,
+                &container.env,
+            )
+        };
+        releases
+            .filter(|release| {
+                let outcome = release.outcome.as_ref();
+                outcome.is_some_and(|outcome| outcome.status == ReleaseStatus::Succeeded)
             })
+            .flat_map(|release| &release.services)
+            .filter(move |released| program(&released.spec) == program(spec))
     }
 
     /// Returns a service's ended tasks that had the command of `spec`.

@@ -114,6 +114,9 @@ pub struct ReleasedService {
     pub revision: u64,
     /// The spec of that revision. The service may drop the revision, or be removed, before the release is.
     pub spec: Arc<ServiceSpec>,
+    /// Whether it had exited with 0 by the time that the release succeeded. From format level 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_completed: bool,
 }
 
 /// Whether a release has worked.

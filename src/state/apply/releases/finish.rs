@@ -8,16 +8,17 @@ use sha2::{Digest as _, Sha256};
 use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 
-use crate::State;
 use crate::command::{Op, ReleaseVerdict};
 use crate::objects::job::completed_by_run;
+use crate::objects::migration::may_run_once;
 use crate::objects::rejected::Rejected;
 use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::objects::release_progress::{
     ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive,
 };
 use crate::objects::selector::route_id;
-use crate::objects::task::DesiredState;
+use crate::objects::task::{DesiredState, TaskState};
+use crate::{Service, State, Task};
 
 impl State {
     pub(super) fn finish_release(
@@ -41,10 +42,14 @@ impl State {
         } = verdict
         else {
             release.was_rolled_back = release.outcome.is_some();
+            let has_succeeded = !release.was_rolled_back;
             release.outcome.get_or_insert(ReleaseOutcome {
                 status: ReleaseStatus::Succeeded,
                 message: String::new(),
             });
+            if has_succeeded {
+                self.record_one_shots(stack, progress.since);
+            }
             let previous: Vec<_> = self.stack_services(stack).cloned().collect();
             self.remove_obsolete(index, at, &progress);
             self.inherit_addresses(index, &previous);
@@ -76,10 +81,19 @@ impl State {
         let created = self.created_services(&progress.undo);
         let migrations = self.migrations_among(&created);
         let rollback = next.undo_release(index, at, &release, &progress.undo, migrations);
-        if rollback.is_ok() {
+        if let Ok(progress) = &rollback {
             next.inherit_addresses(index, self.stack_services(stack));
             next.releases
                 .extend(history.map(|it| (stack.to_owned(), it)));
+            // The history shows which services are one-shots.
+            for id in &progress.changed {
+                if next
+                    .service(*id)
+                    .is_some_and(|it| next.is_skipped_by_rollback(it, &it.spec))
+                {
+                    next.skip_migration(index, at, *id);
+                }
+            }
             *self = next;
         }
         match (self.newest_release_mut(stack), rollback) {
@@ -91,6 +105,26 @@ impl State {
             }
             (Some(release), Err(why)) => note_rollback_failure(release, &why.to_string()),
             (None, _) => {}
+        }
+    }
+
+    /// Notes which services of the newest release have completed, so that no rollback to it repeats them.
+    fn record_one_shots(&mut self, stack: &str, since: Timestamp) {
+        let has_completed = |service: &&Arc<Service>| {
+            let tasks = self.newest_tasks(service.id);
+            // An older task may be that of a worker which someone has stopped.
+            let has_run = |task: &&Task| {
+                task.status.state == TaskState::Complete && task.meta.created_at >= since
+            };
+            self.has_completed(service, &service.spec)
+                || (may_run_once(&service.spec) && !tasks.is_empty() && tasks.values().all(has_run))
+        };
+        let completed = self.stack_services(stack).filter(has_completed);
+        let completed = BTreeSet::from_iter(completed.map(|service| service.id));
+        if let Some(release) = self.newest_release_mut(stack) {
+            for service in &mut release.services {
+                service.has_completed = completed.contains(&service.id);
+            }
         }
     }
 
@@ -173,14 +207,6 @@ impl State {
         let mut changed = BTreeSet::new();
         for service in saved() {
             changed.insert(self.restore_service(index, at, release, service)?);
-        }
-        for id in &changed {
-            if self
-                .service(*id)
-                .is_some_and(|it| self.is_skipped_by_rollback(it, &it.spec))
-            {
-                self.skip_migration(index, at, *id);
-            }
         }
         for (name, spec) in &undo.network_policies {
             let version = self.network_policy(name).map(|it| it.meta.version);

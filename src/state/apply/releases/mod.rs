@@ -99,6 +99,7 @@ impl State {
 
     fn capture_release(&self, stack: &str, origin: ReleaseOrigin) -> Result<Release, Rejected> {
         let services = self.stack_services(stack).map(|service| ReleasedService {
+            has_completed: false,
             id: service.id,
             revision: service.revision(),
             spec: service.spec.clone(),
