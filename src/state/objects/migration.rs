@@ -16,6 +16,9 @@ use crate::{Feature, State};
 /// A longer run shows that a service is a worker, even if it has ended with 0.
 pub(super) const LONGEST_ONE_SHOT: Nanos = Nanos::from_secs(600);
 
+/// Words in the names of volumes and directories with generated files.
+const ASSET_NAMES: [&str; 6] = ["assets", "dist", "html", "public", "static", "staticfiles"];
+
 pub(super) struct EndedRun<'a> {
     pub(super) task: &'a Task,
     spec: &'a ServiceSpec,
@@ -50,8 +53,8 @@ pub fn never_restarts(spec: &ServiceSpec) -> bool {
 }
 
 /// Returns whether a service that runs once only generates files for others, as `collectstatic` does.
-/// It depends on no database, and its volumes hold none, because `others` only read them. The files must
-/// match the code, so a rollback runs it.
+/// It has no dependency, and its volumes are named like assets and only read by `others`. A database can
+/// be read-only too. The files must match the code, so a rollback runs it.
 pub fn generates_files<'a>(
     spec: &ServiceSpec,
     others: impl Iterator<Item = &'a ServiceSpec> + Clone,
@@ -68,7 +71,18 @@ pub fn generates_files<'a>(
     let mut written = spec.mounts().filter(|mount| !mount.read_only).peekable();
     spec.swarmr.iter().all(|it| it.depends_on.is_empty())
         && written.peek().is_some()
-        && written.all(|mount| mount.is_named_volume() && is_only_read(mount))
+        && written.all(|mount| {
+            mount.is_named_volume() && has_asset_name(spec, mount) && is_only_read(mount)
+        })
+}
+
+fn has_asset_name(spec: &ServiceSpec, mount: &Mount) -> bool {
+    let stack = spec.stack().unwrap_or_default();
+    let volume = mount.source.strip_prefix(stack).unwrap_or(&mount.source);
+    let directory = mount.target.trim_end_matches('/').rsplit('/').next();
+    let names = [volume].into_iter().chain(directory);
+    let mut words = names.flat_map(|name| name.split(|letter: char| !letter.is_ascii_alphabetic()));
+    words.any(|word| ASSET_NAMES.contains(&word))
 }
 
 /// Returns the volumes that a migration writes to, and that a server among `specs` mounts.
