@@ -15,7 +15,7 @@ use super::kernel::{DEADLINE, Kernel};
 use crate::datapath::default_source;
 use crate::host::is_overlay;
 
-/// The kernel's own tables, between which lies the main one.
+/// The built-in tables are `default` (253), `main` (254) and `local` (255).
 const DEFAULT_TABLE: u32 = 253;
 const LOCAL_TABLE: u32 = 255;
 

@@ -36,7 +36,7 @@ impl State {
 
     /// Passes on the virtual IPs of services that earlier releases have removed. A user who forgot the
     /// alias in a rename adds it afterwards.
-    pub(crate) fn inherit_former_addresses(&mut self, index: u64, stack: &str) {
+    pub(crate) fn inherit_released_addresses(&mut self, index: u64, stack: &str) {
         let prefix = format!("{stack}_");
         let networks: BTreeSet<NetworkId> = self
             .stack_services(stack)

@@ -427,7 +427,8 @@ impl<'a> Assessor<'a> {
 
     /// Returns how long the service may take to exit, or `None` if its earlier runs suggest a worker.
     fn one_shot_wait(&self) -> Option<Nanos> {
-        let (service, spec) = (self.service, &self.service.spec);
+        let service = self.service;
+        let spec = &service.spec;
         let mut runs = self.state.ended_runs(service, spec);
         if self.state.has_run_as_worker(service, spec) {
             None

@@ -23,7 +23,7 @@ pub struct Window {
     /// Time between the scheduled starts of the first request and the first failed one.
     pub failing_after: Duration,
     /// The servers that answered within a second while others failed, with their numbers of requests.
-    /// They tell a dead backend from a stalled machine.
+    /// This distinguishes a dead backend from a stalled machine.
     pub unaffected: BTreeMap<String, usize>,
     /// Number of failures per error message.
     pub errors: BTreeMap<String, usize>,

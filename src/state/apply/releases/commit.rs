@@ -99,7 +99,7 @@ impl State {
             }
         }
         next.inherit_addresses(index, self.stack_services(stack));
-        next.inherit_former_addresses(index, stack);
+        next.inherit_released_addresses(index, stack);
         next.releases.extend(history.map(|it| (stack.clone(), it)));
         let mut skipped = progress.obsolete_migrations.clone();
         if commit.skips_migrations {

@@ -114,7 +114,7 @@ impl State {
         }
     }
 
-    /// Returns whether a restored state binds a volume to a copy that lacks later writes elsewhere.
+    /// Returns whether another copy or a replica is newer than the copy that a restored state binds.
     pub fn is_volume_diverged(&self, name: &str) -> bool {
         self.newer_copy(name).is_some() || self.later_replica(name).is_some()
     }
