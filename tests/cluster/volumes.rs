@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::ensure;
 use serde_json::Value;
+use swarmr_state::objects::volume::StoredRecord;
 use testhosts::{Local, LocalNode, eventually};
 
 use super::helpers::{
@@ -338,6 +339,30 @@ fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
         ),
         "n2:outdated"
     );
+}
+
+#[test]
+fn a_move_right_after_a_bind_keeps_the_identity_of_the_volume() {
+    let local = two_named_nodes();
+    let manager = &local[0];
+    database_on(&local, 1);
+    run(manager, "service stop db");
+    converged(manager, "db", 0).unwrap();
+    let identity = |node: &LocalNode| {
+        let record = fs::read(directory(node).with_file_name("swarmr.json"))?;
+        let record: StoredRecord = serde_json::from_slice(&record)?;
+        ensure!(!record.state.is_outdated(), "{record:?}");
+        Ok(record.identity)
+    };
+    let identity_on = |node| eventually("the copy is in use", WAIT_LIMIT, || identity(node));
+    let original = identity_on(&local[1]).unwrap();
+
+    for (from, to) in [(2, 1), (1, 2)].repeat(3) {
+        run(manager, &format!("volume bind rows n{from}"));
+        run(manager, &format!("volume move --quiet rows n{to}"));
+        assert_eq!(identity_on(&local[to - 1]).unwrap(), original);
+    }
+    assert_eq!(run(manager, "volume ls --deleted --quiet"), "");
 }
 
 #[test]

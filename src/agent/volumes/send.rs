@@ -13,10 +13,10 @@ use swarmr_net::quic::{Connection, Duplex};
 use swarmr_protocol::volume::{TransferRefusal, TransferReply, TransferRequest};
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::NodeId;
-use swarmr_state::objects::volume::{AssignedTransfer, Pass};
+use swarmr_state::objects::volume::{AssignedTransfer, Binding, Pass};
 use swarmr_volume::sync::{Round, Source};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::archive::check_stoppable;
 use super::{TransferKey, Volumes, blocking, data_directory, find};
@@ -26,6 +26,10 @@ use super::{TransferKey, Volumes, blocking, data_directory, find};
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without streams is closed after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+/// How long a live pass waits for the binding to get the copy's identity. It never does if the copy's
+/// record cannot be written.
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(3);
+const IDENTITY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The file index of each transfer, which is kept between its rounds of copying.
 pub(super) type Sources = Mutex<BTreeMap<TransferKey, Arc<tokio::sync::Mutex<Source>>>>;
@@ -139,11 +143,29 @@ impl Volumes {
             let running = self.running_users(name).await;
             check_stoppable(name, &running.map_err(TransferRefusal::transient)?)
                 .map_err(|conflict| TransferRefusal::permanent(conflict.to_string()))?;
+            self.wait_for_identity(name).await;
         }
         // In the final pass, this also records that the move may finish without this node learning of it.
         let checked = self.check_source(&volume).await;
         checked.map_err(|error| TransferRefusal::permanent(error.to_string()))?;
         Ok((volume, root))
+    }
+
+    /// Waits until a new binding has learned the copy's identity from this node's report. A move that
+    /// finished before that would give the target another identity, and the backups another lineage.
+    async fn wait_for_identity(&self, name: &str) {
+        let is_unknown = || {
+            let binding = self.assigned(name).and_then(|it| it.binding);
+            matches!(binding, Some(Binding { identity: None, .. }))
+        };
+        let learned = async {
+            while is_unknown() {
+                sleep(IDENTITY_POLL_INTERVAL).await;
+            }
+        };
+        if timeout(IDENTITY_TIMEOUT, learned).await.is_err() {
+            tracing::debug!(volume = name, "sending a volume whose identity is unknown");
+        }
     }
 
     async fn send_round(
