@@ -19,7 +19,8 @@ use crate::objects::protection::{
     ProtectionReport, SettingChange,
 };
 use crate::objects::volume::{
-    Affinity, BindProgress, CopyRecord, NodeVolume, VolumeAction, VolumeUse,
+    Affinity, BindProgress, CopyRecord, DeletedVolume, DeletionReason, NodeVolume, VolumeAction,
+    VolumeUse,
 };
 
 const SNAPSHOT_AT: Timestamp = Timestamp(500);
@@ -433,6 +434,38 @@ fn a_restored_state_does_not_promote_over_a_later_copy() {
     let error = log.protection_error(failover(true));
     assert!(error.contains("swarmr volume bind rows n2"), "{error}");
     assert!(log.protection_of(2).replications.is_empty());
+}
+
+#[test]
+fn only_a_forced_failover_gives_up_a_later_replica() {
+    let mut log = Log::protected();
+    let recovery = crate::command::Recovery {
+        node: add_node(3, Role::Manager),
+        raft_id: 9,
+    };
+    log.apply(Op::Recover(Box::new(recovery)));
+    log.observe(1, NodeState::Down);
+    let mut description = log.state.node(node(3)).unwrap().description.clone();
+    description.deleted_volumes.retained.push(DeletedVolume {
+        id: "0123456789ab".to_owned(),
+        name: "rows".to_owned(),
+        namespace: None,
+        deleted_at: Timestamp(log.now) + Nanos::from_secs(60),
+        reason: DeletionReason::Outdated,
+        size: None,
+        bound_at: Some(log.state.index() + 50),
+    });
+    log.apply(Op::ObserveNodes(vec![NodeObservation {
+        node: node(3),
+        state: None,
+        description: Some(description),
+        addr: None,
+    }]));
+
+    let error = log.protection_error(failover(false));
+    assert!(error.contains("undelete rows --id 0123456789ab"), "{error}");
+    log.protect(failover(true));
+    assert_eq!(log.state.volume_node("rows"), Some(node(2)));
 }
 
 #[test]

@@ -77,6 +77,16 @@ impl State {
             );
             return Err(volume_error(volume, problem));
         }
+        let choice = group
+            .iter()
+            .find_map(|name| self.later_replica_advice(name));
+        if let Some(advice) = choice.filter(|_| !force) {
+            let problem = format!(
+                "a deleted replica has data from after the cluster's state was backed up: {advice}. With \
+                 --force, the failover keeps the earlier data"
+            );
+            return Err(volume_error(volume, problem));
+        }
         let mut local = group
             .iter()
             .filter(|name| self.volume_node(name) == Some(from));
