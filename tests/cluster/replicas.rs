@@ -4,6 +4,7 @@
 use std::fs;
 use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::PathBuf;
+use std::thread;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
@@ -293,6 +294,31 @@ fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
         pair.fail_over("--force rows")?;
         pair.wait_for_task("db", pair.manager())?;
         check_rows(pair.manager(), "rows", &["first"])
+    });
+}
+
+#[test]
+fn a_failover_fails_if_the_replica_is_damaged_after_its_check() {
+    Pair::run(|pair| {
+        pair.create_database(&format!("--volume-replicate rows:{ON_REQUEST}"))?;
+        pair.sync("rows")?;
+        // The promotion waits, because the engine cannot create the volume's directory.
+        let volumes = format!("{STATE_DIR}/fake-volumes");
+        pair.sh(&format!("mkdir -p {volumes} && touch {volumes}/rows"))?;
+        let error = thread::scope(|scope| {
+            let command = "swarmr volume failover --yes --force --wait-timeout 60s rows";
+            let failover = scope.spawn(|| pair.fails(command, 1));
+            eventually("the failover is committed", WAIT_LIMIT, || {
+                pair.volume("rows")?.last_failover.context("not yet")
+            })?;
+            pair.sh(&format!(
+                "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
+            ))?;
+            failover.join().unwrap()
+        })?;
+        ensure!(error.contains("4 of its bytes"), "{error}");
+        ensure!(error.contains("swarmr volume bind"), "{error}");
+        Ok(())
     });
 }
 
