@@ -159,6 +159,27 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
 }
 
 #[test]
+fn a_database_does_not_start_between_the_restores_of_its_files_and_its_log() {
+    let fixture = Fixture::new();
+    let manager = &fixture.local[0];
+    let file = fixture.file("data.tar");
+    fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    run(manager, "service update --mount-add src=log,dst=/pg_wal db");
+    fs::write(fixture.row(), "later").unwrap();
+
+    let restore = format!("volume restore data --stop --force -i {file}");
+    fixture.expect(
+        &restore,
+        4,
+        "run `swarmr service stop db`, restore each, and",
+    );
+    assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
+    run(manager, "service stop db");
+    fixture.expect(&restore, 0, "");
+    assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
+}
+
+#[test]
 fn a_bad_archive_stops_no_task_and_creates_no_volume() {
     let fixture = Fixture::new();
     fixture.add_large_file();

@@ -32,6 +32,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::deletion::{change, supersede_replicas};
+use super::siblings::check_siblings;
 use crate::HandlerResult;
 use crate::context::Api;
 
@@ -141,6 +142,7 @@ async fn restore_from(
     let node = restore_node(&state, name, query.get("node"))?;
     // Refuse before the upload. The operation is authorized again when it is recorded.
     api.authorize(&change(name, VolumeAction::Restore { node }))?;
+    check_siblings(&state, name, node, None)?;
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     let restored = transfer.restore(stop, force, body).await;
     transfer.end_restore(restored).await

@@ -158,7 +158,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     }
     let node = choose_node(api, &state, name, non_empty(&request.node))?;
     if source == name {
-        warnings.extend(check_siblings(&state, name, node, backup.time)?);
+        warnings.extend(check_siblings(&state, name, node, Some(backup.time))?);
     }
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     if state.is_volume_lost(name) {

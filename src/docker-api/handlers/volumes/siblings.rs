@@ -1,6 +1,8 @@
 //! Keeps a restore from starting a database on volumes of different times. It would replay a later
 //! log on earlier files, or lack the log that its files need.
 
+use std::collections::BTreeSet;
+
 use swarmr_control::volumes::refused;
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::{NodeId, Timestamp};
@@ -18,13 +20,14 @@ const LOG_NAMES: [&str; 8] = [
     "xlog",
 ];
 
-/// Checks whether a service would start on the restored volume and on the present data of others in its
-/// snapshot. That is an error if one of them is a log. Most others are independent, and get a warning.
+/// Checks whether a service would start on the restored volume and on the present data of others. That is
+/// an error if one of them is a log. Most others are independent, and get a warning if they were backed
+/// up together. A tar archive has no `backup_at`.
 pub(super) fn check_siblings(
     state: &State,
     name: &str,
     node: NodeId,
-    backup_at: Timestamp,
+    backup_at: Option<Timestamp>,
 ) -> Result<Option<String>, ApiError> {
     // Lost volumes are restored one after the other, and their tasks wait for the last.
     if state.volume_node(name) != Some(node) || state.is_volume_lost(name) {
@@ -36,23 +39,26 @@ pub(super) fn check_siblings(
         if service.stopped || service.spec.replicas() == Some(0) || service.spec.mode.is_job() {
             continue;
         }
-        let siblings = Vec::from_iter(group.iter().map(String::as_str).filter(|other| {
-            let users = state.volume_users(other);
-            *other != name
-                && state.backup_policy(other).is_some()
-                && users.iter().any(|(user, _)| user.id == service.id)
-        }));
-        if siblings.is_empty() {
-            continue;
+        let mut siblings = siblings_in(state, service, name);
+        let has_log = is_log(service, name) || siblings.iter().any(|it| is_log(service, it));
+        if has_log && !siblings.is_empty() {
+            return Err(refused(name, explain(service, &siblings, backup_at)).into());
         }
-        let explanation = explain(service, &siblings, backup_at);
-        let mut volumes = siblings.iter().copied().chain([name]);
-        if volumes.any(|volume| is_log(service, volume)) {
-            return Err(refused(name, explanation).into());
+        siblings.retain(|other| group.contains(other) && state.backup_policy(other).is_some());
+        if backup_at.is_some() && !siblings.is_empty() {
+            warning.get_or_insert_with(|| explain(service, &siblings, backup_at));
         }
-        warning.get_or_insert(explanation);
     }
     Ok(warning)
+}
+
+/// Returns the other volumes that a task of `service` mounts beside `name`.
+fn siblings_in(state: &State, service: &Service, name: &str) -> Vec<String> {
+    let slots = state.slot_volumes(service.id, &service.spec).into_iter();
+    let beside = slots.filter(|uses| uses.iter().any(|used| used.name == name));
+    let mut names = BTreeSet::from_iter(beside.flatten().map(|used| used.name));
+    names.remove(name);
+    Vec::from_iter(names)
 }
 
 fn is_log(service: &Service, volume: &str) -> bool {
@@ -68,7 +74,7 @@ fn has_log_name(name: &str) -> bool {
     LOG_NAMES.iter().any(|log| last.eq_ignore_ascii_case(log))
 }
 
-fn explain(service: &Service, siblings: &[&str], backup_at: Timestamp) -> String {
+fn explain(service: &Service, siblings: &[String], backup_at: Option<Timestamp>) -> String {
     let user = service.name();
     let (stop, start) = if service.spec.is_workload() {
         (format!("scale {user} to 0"), "scale it up".to_owned())
@@ -78,9 +84,10 @@ fn explain(service: &Service, siblings: &[&str], backup_at: Timestamp) -> String
             format!("run `swarmr service start {user}`"),
         )
     };
+    let time = backup_at.map_or_else(String::new, |at| format!(" with `--time {at}`"));
     format!(
         "{user} also mounts {}, and a database breaks if it starts on volumes of different times. To \
-         restore them together, {stop}, restore each with `--time {backup_at}`, and {start}",
+         restore them together, {stop}, restore each{time}, and {start}",
         siblings.join(", ")
     )
 }
