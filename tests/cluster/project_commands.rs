@@ -396,6 +396,28 @@ fn rollbacks_repeat_no_seeder_and_name_the_volume_that_it_wrote_to() -> Result<(
 }
 
 #[test]
+fn a_rollback_does_not_repeat_a_seeder_that_was_pruned() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line)?.ok();
+    let web = json!({"image": "web:1"});
+    let services = json!({"seed": {"image": "once:1", "restart": "no"}, "web": web});
+    deploy_services(&local[0], folder.path(), services)?.ok()?;
+    deploy_services(&local[0], folder.path(), json!({"web": {"image": "web:2"}}))?.ok()?;
+    swarmr("deploy --prune --resolve-image never")?;
+    assert_eq!(swarmr("service ls --format {{.Name}}")?, "shop_web");
+
+    swarmr("rollback --to 1")?;
+    assert_eq!(swarmr("service ps --format {{.Image}} shop_seed")?, "");
+    swarmr("stack rollback --run-migrations --to 1 shop")?;
+    assert_eq!(
+        swarmr("service ps --format {{.Image}} shop_seed")?,
+        "once:1"
+    );
+    Ok(())
+}
+
+#[test]
 fn the_status_warns_of_a_service_that_repeats_for_lack_of_a_restart_policy() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;
@@ -411,7 +433,10 @@ fn the_status_warns_of_a_service_that_repeats_for_lack_of_a_restart_policy() -> 
         let status = in_project(&local[0], folder.path(), "status")?;
         ensure!(status.stdout.contains("shop_seed runs again"), "{status}");
         Ok(())
-    })
+    })?;
+    let services = json!({"seed": {"image": "once:1", "restart": "no"}});
+    deploy_services(&local[0], folder.path(), services)?.ok()?;
+    Ok(())
 }
 
 #[test]
@@ -419,16 +444,22 @@ fn a_worker_is_no_one_shot_because_one_of_its_releases_has_exited() -> Result<()
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;
     let swarmr = |line: &str| in_project(&local[0], folder.path(), line)?.ok();
-    for image in ["worker:1", "once:2", "worker:3"] {
+    let running = "service ps --filter desired-state=running --format {{.Image}} shop_worker";
+    for (image, code, live) in [
+        ("worker:1", 0, "worker:1"),
+        ("once:2", 8, "worker:1"),
+        ("once:2", 8, "worker:1"),
+        ("worker:3", 0, "worker:3"),
+    ] {
         let services = json!({"worker": {"image": image, "restart": "on-failure"}});
         let output = deploy_services(&local[0], folder.path(), services)?;
         assert!(
-            output.succeeded() && !output.stderr.contains("to exit"),
+            output.code == Some(code) && !output.stderr.contains("for it to exit"),
             "{output}"
         );
+        assert_eq!(swarmr(running)?, live);
     }
     swarmr("rollback --to 1")?;
-    let running = "service ps --filter desired-state=running --format {{.Image}} shop_worker";
     assert_eq!(swarmr(running)?, "worker:1");
     Ok(())
 }

@@ -123,9 +123,11 @@ impl State {
                 if let Some(failure) = assessor.broken_by_dependency(it, &updated) {
                     *it = failure;
                 } else if progress.changed.contains(&it.service.id)
-                    && let Some(unfinished) = assessor.unfinished_one_shot(it)
+                    && let Some(corrected) = assessor
+                        .exited_worker(it)
+                        .or_else(|| assessor.unfinished_one_shot(it))
                 {
-                    *it = unfinished;
+                    *it = corrected;
                 }
             }
         }
@@ -387,6 +389,32 @@ impl<'a> Assessor<'a> {
                 Some(task),
             )
         }
+    }
+
+    /// Detects a worker that the release has made exit with 0 at its start. Nothing would restart it.
+    fn exited_worker(&self, current: &Convergence<'a>) -> Option<Convergence<'a>> {
+        let service = self.service;
+        if !current.is_converged()
+            || !may_run_once(&service.spec)
+            || self.state.runs_once(service)
+            || !self.state.has_only_run_as_worker(service)
+        {
+            return None;
+        }
+        let monitor = service.spec.update_policy().monitor;
+        let task = self.tasks().find(|task| {
+            let ended_at = task.status.applied_at;
+            task.meta.created_at >= self.since
+                && task.spec_version == service.spec_version
+                && task.status.state == TaskState::Complete
+                && ended_at <= task.running_since.unwrap_or(ended_at) + monitor + REPORT_LATENCY
+        })?;
+        let detail = format!(
+            "it kept running in earlier releases, but now exits at once: {}",
+            self.explain_exit(task)
+        );
+        let phase = Phase::Failed(ReleaseFailureKind::Update);
+        Some(self.result(phase, &detail, Some(task)))
     }
 
     /// Detects a service that will probably exit, so that its exit code decides the release. The wait is

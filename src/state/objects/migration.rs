@@ -25,6 +25,12 @@ pub(super) struct EndedRun<'a> {
     length: Nanos,
 }
 
+impl EndedRun<'_> {
+    fn was_stopped(&self) -> bool {
+        self.task.running_since.is_some() && !self.task.ended_by_itself()
+    }
+}
+
 /// Returns whether a task of this spec stays finished after it has exited with 0.
 pub fn can_complete(spec: &ServiceSpec) -> bool {
     let policy = spec.task_template.restart_policy.as_ref();
@@ -143,28 +149,41 @@ impl State {
         let stack = spec.stack().into_iter();
         let members = stack.flat_map(|stack| self.stack_services(stack));
         let specs = Vec::from_iter(members.map(|member| &*member.spec));
-        (self.runs_once(service) || self.has_completed(service, spec))
+        (self.runs_once(service) || self.has_completed(spec))
             && !generates_files(spec, specs.iter().copied())
     }
 
     /// Returns whether `spec` has proved to be a one-shot in a release, although nothing declares that.
     /// Another image proves nothing, because a broken worker may exit with 0 too.
-    pub fn has_completed(&self, service: &Service, spec: &ServiceSpec) -> bool {
+    pub fn has_completed(&self, spec: &ServiceSpec) -> bool {
+        // A later release may have pruned the service.
+        let service = self.service_named(&spec.name);
         may_run_once(spec)
             && self.successful_releases_of(spec).any(|it| it.has_completed)
-            && !self.has_run_as_worker(service, spec)
+            && !service.is_some_and(|service| self.has_run_as_worker(service, spec))
     }
 
     /// Returns whether the command of `spec` has run for long, or until it was replaced.
     pub(super) fn has_run_as_worker(&self, service: &Service, spec: &ServiceSpec) -> bool {
         self.ended_runs(service, spec).any(|run| {
-            let was_stopped = run.task.running_since.is_some() && !run.task.ended_by_itself();
-            // A failed or superseded release stops a one-shot too.
-            let was_live = || {
-                !can_complete(run.spec) || self.successful_releases_of(run.spec).next().is_some()
-            };
-            run.length > LONGEST_ONE_SHOT || (was_stopped && was_live())
+            run.length > LONGEST_ONE_SHOT || (run.was_stopped() && self.was_live(run.spec))
         })
+    }
+
+    /// Returns whether a service's command has run until it was replaced, and has never completed while
+    /// its release was live.
+    pub(super) fn has_only_run_as_worker(&self, service: &Service) -> bool {
+        let runs = || {
+            let runs = self.ended_runs(service, &service.spec);
+            runs.filter(|run| self.was_live(run.spec))
+        };
+        runs().any(|run| run.was_stopped())
+            && !runs().any(|run| run.task.status.state == TaskState::Complete)
+    }
+
+    /// A failed or superseded release stops a one-shot too, so its tasks show nothing.
+    fn was_live(&self, spec: &ServiceSpec) -> bool {
+        !can_complete(spec) || self.successful_releases_of(spec).next().is_some()
     }
 
     /// Returns a service's entries in the successful releases that ran the same program as `spec`.

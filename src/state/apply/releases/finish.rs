@@ -116,7 +116,7 @@ impl State {
             let has_run = |task: &&Task| {
                 task.status.state == TaskState::Complete && task.meta.created_at >= since
             };
-            self.has_completed(service, &service.spec)
+            self.has_completed(&service.spec)
                 || (may_run_once(&service.spec) && !tasks.is_empty() && tasks.values().all(has_run))
         };
         let completed = self.stack_services(stack).filter(has_completed);

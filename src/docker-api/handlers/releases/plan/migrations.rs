@@ -13,15 +13,10 @@ impl Planner<'_> {
     pub(super) fn has_outdated_migration(&self, target: &Release) -> bool {
         let specs = || target.services.iter().map(|service| &*service.spec);
         specs().any(|spec| {
-            (runs_once(spec, specs()) || self.has_completed(spec))
+            (runs_once(spec, specs()) || self.state.has_completed(spec))
                 && !generates_files(spec, specs())
                 && !self.is_current_migration(spec)
         })
-    }
-
-    pub(super) fn has_completed(&self, spec: &ServiceSpec) -> bool {
-        let service = self.state.service_named(&spec.name);
-        service.is_some_and(|service| self.state.has_completed(service, spec))
     }
 
     /// A service that is never restarted may be a worker, so a release cannot wait for it without a limit.

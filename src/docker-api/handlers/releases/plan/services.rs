@@ -42,7 +42,7 @@ impl Planner<'_> {
             let login = logins
                 .get(&spec.name)
                 .and_then(|it| decode_login(it, image));
-            let is_one_shot = runs_once(spec, specs.iter()) || self.has_completed(spec);
+            let is_one_shot = runs_once(spec, specs.iter()) || self.state.has_completed(spec);
             let is_migration = is_one_shot && !generates_files(spec, specs.iter());
             let stored = self
                 .state
