@@ -164,7 +164,8 @@ fn a_database_does_not_start_between_the_restores_of_its_files_and_its_log() {
     let manager = &fixture.local[0];
     let file = fixture.file("data.tar");
     fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
-    run(manager, "service update --mount-add src=log,dst=/pg_wal db");
+    let flags = "--mount-add src=log,dst=/pg_wal --image stubborn:1 --stop-grace-period 2s";
+    run(manager, &format!("service update {flags} db"));
     fs::write(fixture.row(), "later").unwrap();
 
     let restore = format!("volume restore data --stop --force -i {file}");
@@ -174,8 +175,9 @@ fn a_database_does_not_start_between_the_restores_of_its_files_and_its_log() {
         "run `swarmr service stop db`, restore each, and",
     );
     assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
+    // The task is still stopping when the restore begins.
     run(manager, "service stop db");
-    fixture.expect(&restore, 0, "");
+    fixture.expect(&restore.replace(" --stop", ""), 0, "");
     assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
 }
 

@@ -26,7 +26,7 @@ use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::volume::{Affinity, BindCause, Binding, CopyRecord, VolumeAction};
-use swarmr_state::{Feature, Op, State};
+use swarmr_state::{Feature, Op, Service, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -143,9 +143,23 @@ async fn restore_from(
     // Refuse before the upload. The operation is authorized again when it is recorded.
     api.authorize(&change(name, VolumeAction::Restore { node }))?;
     check_siblings(&state, name, node, None)?;
+    let stop = stop || is_stopping(&state, name);
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     let restored = transfer.restore(stop, force, body).await;
     transfer.end_restore(restored).await
+}
+
+/// Returns whether a volume's services are stopped, but some of their tasks have not ended yet.
+/// `service stop` does not wait for them, so a restore does.
+pub(super) fn is_stopping(state: &State, name: &str) -> bool {
+    let is_stopped = |service: &Service| service.stopped && service.suspended_by.is_none();
+    let tasks = Vec::from_iter(state.volume_tasks(name).filter(|(it, _)| !it.has_ended()));
+    let users = state.volume_users(name);
+    !tasks.is_empty()
+        && users.iter().all(|(service, _)| is_stopped(service))
+        && tasks
+            .iter()
+            .all(|(task, _)| state.service(task.service).is_some_and(|it| is_stopped(it)))
 }
 
 /// Chooses the node of a restore as [`locate`] does, or else the cluster's only node.

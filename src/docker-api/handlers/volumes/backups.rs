@@ -20,7 +20,9 @@ use swarmr_state::objects::protection::{
 use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{Feature, State};
 
-use super::archive::{ArchiveTransfer, check_name, internal, out_of_order, restore_node};
+use super::archive::{
+    ArchiveTransfer, check_name, internal, is_stopping, out_of_order, restore_node,
+};
 use super::deletion::change;
 use super::protection::{operation, request};
 use super::siblings::check_siblings;
@@ -164,11 +166,12 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     if state.is_volume_lost(name) {
         transfer.lost_node = state.volume_node(name).filter(|bound| *bound != node);
     }
+    let stop = request.stop || is_stopping(&state, name);
     let begin = ArchiveMessage::RestoreBackup {
         volume: name.to_owned(),
         repository: Box::new(repository.access),
         backup: backup.id.clone(),
-        stop: request.stop,
+        stop,
         force: request.force,
     };
     transfer.send(&begin).await?;
@@ -186,7 +189,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     let api = api.clone();
     let name = name.to_owned();
     tokio::spawn(async move {
-        let last = match complete(transfer, &client, &started, request.stop).await {
+        let last = match complete(transfer, &client, &started, stop).await {
             Ok(mut restored) => {
                 record_restore(&api, name, restored.node_id, own_backup).await;
                 restored.warnings.extend(warnings);
