@@ -418,6 +418,107 @@ fn a_rollback_does_not_repeat_a_seeder_that_was_pruned() -> Result<()> {
 }
 
 #[test]
+fn stopping_for_a_backup_or_a_restore_repeats_no_one_shot() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
+    let runs = |service: &str| -> Result<usize> {
+        let tasks = swarmr(&format!("service ps -q shop_{service}"))?.ok()?;
+        Ok(tasks.lines().count())
+    };
+    let volumes = ["static:/data"];
+    let after = json!({"migrate": {"condition": "service_completed_successfully"}});
+    let services = json!({
+        "seed": {"image": "once:1", "restart": "no", "volumes": volumes},
+        "migrate": {"image": "once:1", "volumes": volumes},
+        "web": {"image": "web:1", "volumes": volumes, "depends_on": after},
+    });
+    deploy_services(&local[0], folder.path(), services)?.ok()?;
+
+    swarmr("volume backup shop_static --stop -o saved.tar")?.ok()?;
+    swarmr("service start shop_web")?.ok()?;
+    assert_eq!((runs("seed")?, runs("migrate")?, runs("web")?), (1, 1, 2));
+
+    let restore = swarmr("volume restore shop_static --stop --force -i saved.tar")?;
+    assert!(
+        restore.succeeded()
+            && restore.stderr.contains("shop_seed has exited with 0")
+            && !restore.stderr.contains("shop_migrate has exited"),
+        "{restore}"
+    );
+    assert_eq!((runs("seed")?, runs("migrate")?), (1, 2));
+    assert!(!swarmr("status")?.stdout.contains("exited with 0"));
+    Ok(())
+}
+
+#[test]
+fn only_a_restore_retries_a_service_that_has_failed() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
+    let flags = "--restart-condition none --mount src=rows,dst=/data";
+    swarmr(&format!(
+        "service create -d --name db {flags} fails-after-1:1"
+    ))?
+    .ok()?;
+    eventually("the task has failed", WAIT_LIMIT, || {
+        let status = swarmr("status")?;
+        ensure!(status.stdout.contains("is not restarted"), "{status}");
+        Ok(())
+    })?;
+    swarmr("volume backup rows --stop -o saved.tar")?.ok()?;
+    assert!(!swarmr("audit")?.ok()?.contains("service stop"));
+
+    swarmr("volume restore rows --stop --force --detach -i saved.tar")?.ok()?;
+    eventually("the service runs again", WAIT_LIMIT, || {
+        let tasks = swarmr("service ps -q db")?.ok()?;
+        ensure!(tasks.lines().count() == 2, "{tasks}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_backup_does_not_stop_a_running_migration() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
+    let after = json!({"migrate": {"condition": "service_completed_successfully"}});
+    let file = json!({"name": "shop", "volumes": {"rows": {}}, "services": {
+        "migrate": {"image": "endless:1", "volumes": ["rows:/data"]},
+        "web": {"image": "web:1", "depends_on": after},
+    }});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    swarmr("deploy --detach --resolve-image never")?.ok()?;
+    eventually("the migration runs", WAIT_LIMIT, || {
+        let state = swarmr("service ps --format {{.CurrentState}} shop_migrate")?.ok()?;
+        ensure!(state.starts_with("Running"), "{state}");
+        swarmr("volume inspect shop_rows")?.ok().map(drop)
+    })?;
+    let backup = swarmr("volume backup shop_rows --stop -o saved.tar")?;
+    assert!(
+        backup.code == Some(4) && backup.stderr.contains("migration shop_migrate is using"),
+        "{backup}"
+    );
+    Ok(())
+}
+
+#[test]
+fn the_status_warns_of_a_worker_that_has_exited_with_0() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
+    let services = json!({"worker": {"image": "worker:1", "restart": "on-failure"}});
+    deploy_services(&local[0], folder.path(), services)?.ok()?;
+    swarmr("service update --detach --image completes-after-2:2 shop_worker")?.ok()?;
+    eventually("the status warns", WAIT_LIMIT, || {
+        let status = swarmr("status")?;
+        let warning = "a task of shop_worker has exited with 0";
+        ensure!(status.stdout.contains(warning), "{status}");
+        Ok(())
+    })
+}
+
+#[test]
 fn the_status_warns_of_a_service_that_repeats_for_lack_of_a_restart_policy() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;

@@ -109,6 +109,12 @@ fn extended_replicas_and_renamed_services_see_the_same_files() {
 }
 
 #[test]
+fn extended_a_backup_and_its_restore_repeat_no_seeder() {
+    let steps = parse_script("RestoreSeeded").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
 fn extended_a_replica_is_updated_beside_an_emptied_volume() {
     let steps = parse_script("EmptySibling").unwrap();
     assert!(Harness::new(Engine::Fake).passes("the script", &steps));

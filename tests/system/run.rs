@@ -240,6 +240,7 @@ impl Run {
             RestoreShared => self.restore_shared(&node),
             RenameWriter => self.rename_writer(),
             EmptySibling => self.empty_sibling(),
+            RestoreSeeded => self.restore_seeded(),
 
             Replicate => self.replicate(workload, 2),
             StopReplicating => self.update_volume(workload, "--replicate off"),

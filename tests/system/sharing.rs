@@ -1,15 +1,16 @@
-//! Volumes that several tasks use: replicas at the same time, a service and its renamed successor, or
-//! the tasks before and after a failover.
+//! Volumes that several tasks use: replicas at the same time, a service and its seeder or its renamed
+//! successor, or the tasks before and after a failover.
 //!
 //! Each step has a stack of its own, whose volume holds one file that every task must see.
 
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use testhosts::{IMAGE_POSTGRES, Output, eventually};
 
 use super::cluster::HOSTS;
+use super::engine::Engine;
 use super::model::Violation;
 use super::release::while_probing;
 use super::run::Run;
@@ -46,6 +47,33 @@ impl Run {
         album.write_compose_file("web", HOSTS)?;
         album.succeed(DEPLOY_STACK)?;
         album.check_visible(HOSTS)?;
+        album.remove()
+    }
+
+    /// Checks that a backup and a restore that stop the volume's services do not repeat its seeder.
+    pub(super) fn restore_seeded(&mut self) -> Result<()> {
+        let image = match self.cluster.engine {
+            Engine::Docker => IMAGE_POSTGRES,
+            Engine::Fake => "127.0.0.1:1/once:1",
+        };
+        let seed = json!({
+            "image": image,
+            "command": ["sh", "-c", "echo sample >/data/photo"],
+            "restart": "no",
+            "volumes": ["photos:/data"],
+            "deploy": {"update_config": {"monitor": "100ms"}},
+        });
+        let mut album = Album::new(self)?;
+        album.write_services(json!({"web": server(1), "seed": seed}))?;
+        album.succeed(DEPLOY_PROJECT)?;
+        album.upload()?;
+        album.succeed("swarmr volume backup NAME_photos --stop -o saved.tar")?;
+        album.succeed("swarmr volume restore NAME_photos --stop --force -i saved.tar")?;
+        let runs = album.succeed("swarmr service ps -q NAME_seed")?;
+        if runs.lines().count() != 1 {
+            return Err(Violation::DataLost).context(format!("the seeder ran again: {runs}"));
+        }
+        album.check_visible(1)?;
         album.remove()
     }
 
@@ -123,14 +151,11 @@ impl<'a> Album<'a> {
     }
 
     fn write_compose_file(&self, service: &str, replicas: usize) -> Result<()> {
-        // On a real engine, `sleep` outlasts the grace period, which a successor must wait for.
-        let file = json!({"volumes": {"photos": {}}, "services": {service: {
-            "image": IMAGE_POSTGRES,
-            "command": ["sleep", "9999"],
-            "stop_grace_period": "2s",
-            "volumes": ["photos:/data"],
-            "deploy": {"replicas": replicas, "update_config": {"monitor": "100ms"}},
-        }}});
+        self.write_services(json!({service: server(replicas)}))
+    }
+
+    fn write_services(&self, services: Value) -> Result<()> {
+        let file = json!({"volumes": {"photos": {}}, "services": services});
         let directory = self.run.cluster.files.join(&self.name);
         Ok(fs::write(directory.join("compose.yaml"), file.to_string())?)
     }
@@ -203,4 +228,15 @@ impl<'a> Album<'a> {
     fn succeed(&mut self, template: &str) -> Result<String> {
         self.command(template)?.ok().context(Violation::Refused)
     }
+}
+
+fn server(replicas: usize) -> Value {
+    // On a real engine, `sleep` outlasts the grace period, which a successor must wait for.
+    json!({
+        "image": IMAGE_POSTGRES,
+        "command": ["sleep", "9999"],
+        "stop_grace_period": "2s",
+        "volumes": ["photos:/data"],
+        "deploy": {"replicas": replicas, "update_config": {"monitor": "100ms"}},
+    })
 }

@@ -64,6 +64,7 @@ actions! {
     RestoreShared: Host, 3;
     RenameWriter: Cluster, 2;
     EmptySibling: Cluster, 2;
+    RestoreSeeded: Cluster, 2;
 
     /// Keeps two replicas, which are updated beside the following steps.
     Replicate: Workload, 3;
@@ -262,9 +263,8 @@ impl Action {
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
             ShipRenamed | ShipHandedOver | ShipCleanExit | ShipFailingChain
-            | ShipFailingOneShot | DeployShared | RestoreShared | RenameWriter | EmptySibling => {
-                seed.is_multiple_of(7)
-            }
+            | ShipFailingOneShot | DeployShared | RestoreShared | RenameWriter | EmptySibling
+            | RestoreSeeded => seed.is_multiple_of(7),
             DeleteBridge | FlushAddresses | FlushRoutes | FlushFirewall => {
                 matches!(engine, Engine::Docker) && seed.is_multiple_of(7)
             }

@@ -48,6 +48,7 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         return;
     }
     describe_repetition(state, service, report);
+    describe_exited_worker(state, service, report);
     let failed = describe_final_failures(state, service, report);
     let has_converged = running == desired || running + failed == desired;
     if !has_converged || is_rolling_out {
@@ -84,6 +85,20 @@ fn describe_repetition(state: &State, service: &Service, report: &mut StatusRepo
         report.warnings.push(format!(
             "service {} runs again after each exit with 0: set restart to \"no\" if it must run once, \
              or to always",
+            service.name()
+        ));
+    }
+}
+
+/// Warns about a stack's server or worker that has exited with 0, as many do when they lose their database.
+fn describe_exited_worker(state: &State, service: &Service, report: &mut StatusReport) {
+    if service.spec.stack().is_some()
+        && service::final_tasks(service, state).any(|task| !task.has_failed())
+        && state.is_long_running(service)
+    {
+        report.warnings.push(format!(
+            "a task of {0} has exited with 0 and is not restarted: if it must keep running, run \
+             swarmr service restart {0}, and set restart to always",
             service.name()
         ));
     }

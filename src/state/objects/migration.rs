@@ -163,6 +163,32 @@ impl State {
             && !service.is_some_and(|service| self.has_run_as_worker(service, spec))
     }
 
+    /// Returns whether all of a service's tasks have ended, and its restart policy replaces none. To stop
+    /// and start such a service runs it again.
+    pub fn has_finished(&self, service: &Service) -> bool {
+        let is_final = |task: &&Task| {
+            let is_complete = task.status.state == TaskState::Complete;
+            // The planner sets the desired state only after the task has ended.
+            let stays_ended = (is_complete && can_complete(&service.spec))
+                || (task.ended_by_itself() && task.desired == DesiredState::Shutdown);
+            stays_ended
+                && service
+                    .started_at
+                    .is_none_or(|at| at <= task.meta.created_at)
+        };
+        let tasks = self.newest_tasks(service.id);
+        !tasks.is_empty() && tasks.values().all(is_final)
+    }
+
+    /// Returns whether a service is meant to keep running, by its clients or by its earlier tasks.
+    pub fn is_long_running(&self, service: &Service) -> bool {
+        let spec = &service.spec;
+        !self.runs_once(service)
+            && (spec.has_routes()
+                || !spec.ports().is_empty()
+                || self.has_run_as_worker(service, spec))
+    }
+
     /// Returns whether the command of `spec` has run for long, or until it was replaced.
     pub(super) fn has_run_as_worker(&self, service: &Service, spec: &ServiceSpec) -> bool {
         self.ended_runs(service, spec).any(|run| {

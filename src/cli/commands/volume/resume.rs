@@ -188,7 +188,27 @@ async fn resume(
         return Ok(());
     }
     add_services(&mut steps, &services, volume);
-    follow(context, restored, steps, flags).await
+    let others = Vec::from_iter(steps.iter().map(|&(_, service)| service).filter(|service| {
+        !service.spec.mode.is_job()
+            && !runs_once(&service.spec, services.iter().map(|other| &*other.spec))
+    }));
+    follow(context, restored, steps, flags).await?;
+    warn_of_completed(context, &others).await
+}
+
+/// A seeder must stay completed, but a database or a worker can exit with 0 too.
+async fn warn_of_completed(context: &Context, services: &[&Service]) -> Result<(), Failure> {
+    for service in services {
+        let last = last_task(context, service).await?;
+        if last.is_some_and(|task| word(&task.status.state) == "complete") {
+            context.say(&format!(
+                "warning: {} has exited with 0 and is not restarted. If it must run, run {}.",
+                service.spec.name,
+                repeat_command(service)
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn mounts(service: &Service, volume: &Volume) -> bool {

@@ -156,10 +156,22 @@ pub(super) fn is_stopping(state: &State, name: &str) -> bool {
     let tasks = Vec::from_iter(state.volume_tasks(name).filter(|(it, _)| !it.has_ended()));
     let users = state.volume_users(name);
     !tasks.is_empty()
-        && users.iter().all(|(service, _)| is_stopped(service))
+        && users
+            .iter()
+            .all(|(service, _)| is_stopped(service) || stays_finished_after_restore(state, service))
         && tasks
             .iter()
             .all(|(task, _)| state.service(task.service).is_some_and(|it| is_stopped(it)))
+}
+
+/// Returns whether a restore leaves a finished service alone. A seeder would overwrite the restored data,
+/// and the client repeats a migration in its turn. Others that have failed may work with that data.
+pub(super) fn stays_finished_after_restore(state: &State, service: &Service) -> bool {
+    let has_failed = || {
+        let tasks = state.newest_tasks(service.id);
+        tasks.values().any(|task| task.has_failed())
+    };
+    state.has_finished(service) && (state.runs_once(service) || !has_failed())
 }
 
 /// Chooses the node of a restore as [`locate`] does, or else the cluster's only node.
@@ -298,7 +310,7 @@ impl ArchiveTransfer {
         let running = self.ready().await?;
         self.record(VolumeAction::Backup { node }).await?;
         if quiesce == Quiesce::Stop {
-            self.stop_services().await?;
+            self.stop_services(State::has_finished).await?;
         }
         self.send(&ArchiveMessage::Proceed).await?;
         Ok(running)
@@ -344,7 +356,7 @@ impl ArchiveTransfer {
         self.record(VolumeAction::Restore { node }).await?;
         self.check_no_failover()?;
         if stop {
-            self.stop_services().await?;
+            self.stop_services(stays_finished_after_restore).await?;
         }
         self.send(&ArchiveMessage::Proceed).await?;
         if self.receive().await? != ArchiveMessage::Proceed {
@@ -496,25 +508,32 @@ impl ArchiveTransfer {
     /// Stops the services that use this copy of the volume, and waits until their tasks on its node have ended.
     /// Only its document can stop a Kubernetes workload, so its pods are deleted instead. The node holds
     /// their successors back until the backup or restore ends.
-    async fn stop_services(&mut self) -> Result<(), ApiError> {
+    async fn stop_services(
+        &mut self,
+        stays_finished: fn(&State, &Service) -> bool,
+    ) -> Result<(), ApiError> {
         let state = self.api.control.local_state();
-        let services = services_to_stop(&state, &self.name, self.node)?;
+        let (finished, services): (Vec<_>, Vec<_>) =
+            services_to_stop(&state, &self.name, self.node)?
+                .into_iter()
+                .partition(|service| stays_finished(&state, service));
         let pods = pods_to_delete(&state, &self.name, self.node)?;
         for pod in &pods {
             self.api.authorize(&delete_pod(*pod))?;
         }
-        for (id, _) in &services {
-            self.api.authorize(&steer(*id, ServiceAction::Start))?;
+        for service in &services {
+            self.api
+                .authorize(&steer(service.id, ServiceAction::Start))?;
         }
         let stop = match self.suspending_manager {
             Some(manager) => ServiceAction::Suspend { manager },
             None => ServiceAction::Stop,
         };
-        for (id, name) in services {
+        for service in services {
             // Record the service before stopping it, because a proposal that returns an error may
             // still take effect.
-            self.stopped.push((id, name));
-            self.propose(steer(id, stop)).await?;
+            self.stopped.push((service.id, service.name().to_owned()));
+            self.propose(steer(service.id, stop)).await?;
         }
         for pod in &pods {
             match self.propose(delete_pod(*pod)).await {
@@ -531,7 +550,9 @@ impl ArchiveTransfer {
             has_failed(state)
                 || state.volume_tasks(name).all(|(task, _)| {
                     let is_pod = state.spec_of(task).is_some_and(|it| it.is_workload());
-                    let is_successor = is_pod && !pods.contains(&task.id);
+                    // The node also holds back the task of a finished service that is updated meanwhile.
+                    let is_successor = (is_pod && !pods.contains(&task.id))
+                        || finished.iter().any(|service| service.id == task.service);
                     task.node != Some(node) || task.has_ended() || is_successor
                 })
         });
@@ -609,13 +630,13 @@ fn may_miss_copy(state: &State, name: &str, node: NodeId) -> bool {
         })
 }
 
-/// Returns the running services that have a task on `node`'s copy of the volume, or whose next task
-/// would use that copy.
-fn services_to_stop(
-    state: &State,
+/// Returns the services that are not stopped, and that have a task on `node`'s copy of the volume or whose
+/// next task would use that copy.
+fn services_to_stop<'a>(
+    state: &'a State,
     name: &str,
     node: NodeId,
-) -> Result<Vec<(ServiceId, String)>, ApiError> {
+) -> Result<Vec<&'a Service>, ApiError> {
     let tasks = state.volume_tasks(name).map(|(task, _)| task);
     let live = tasks.filter(|task| task.node == Some(node) && !task.has_ended());
     let live: BTreeSet<ServiceId> = live.map(|task| task.service).collect();
@@ -631,14 +652,16 @@ fn services_to_stop(
             service.spec.mode,
             Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
         );
-        if is_job && live.contains(&service.id) {
+        let is_migrating = !state.running_migrations(service).is_empty();
+        if (is_job || is_migrating) && live.contains(&service.id) {
+            let kind = if is_job { "job" } else { "migration" };
             return Err(conflict(format!(
-                "job {} is using volume {name}; wait until it has finished",
+                "{kind} {} is using volume {name}; wait until it has finished",
                 service.name()
             )));
         }
         if !is_job && !service.stopped && !service.spec.is_workload() {
-            services.push((service.id, service.name().to_owned()));
+            services.push(service.as_ref());
         }
     }
     Ok(services)

@@ -8,6 +8,8 @@ use swarmr_http_server::error::ApiError;
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::{Service, State};
 
+use super::archive::stays_finished_after_restore;
+
 /// The last words in the names of directories with a write-ahead log, as in `pg_wal` or `mysql-redo`.
 const LOG_NAMES: [&str; 8] = [
     "commitlog",
@@ -36,7 +38,8 @@ pub(super) fn check_siblings(
     let group = state.protection_group(name);
     let mut warning = None;
     for (service, _) in state.volume_users(name) {
-        if service.stopped || service.spec.replicas() == Some(0) || service.spec.mode.is_job() {
+        let is_off = service.stopped || service.spec.replicas() == Some(0);
+        if is_off || service.spec.mode.is_job() || stays_finished_after_restore(state, service) {
             continue;
         }
         let mut siblings = siblings_in(state, service, name);
