@@ -452,53 +452,61 @@ fn stopping_for_a_backup_or_a_restore_repeats_no_one_shot() -> Result<()> {
 }
 
 #[test]
-fn only_a_restore_retries_a_service_that_has_failed() -> Result<()> {
+fn a_restore_retries_a_failed_server_but_no_failed_seeder() -> Result<()> {
     let local = cluster(1, 1)?;
     let folder = tempfile::tempdir()?;
     let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
-    let flags = "--restart-condition none --mount src=rows,dst=/data";
-    swarmr(&format!(
-        "service create -d --name db {flags} fails-after-1:1"
-    ))?
-    .ok()?;
-    eventually("the task has failed", WAIT_LIMIT, || {
+    let create = "service create -d --restart-condition none --mount src=rows,dst=/data";
+    swarmr(&format!("{create} --name db -p 5432:5432 fails-after-1:1"))?.ok()?;
+    swarmr(&format!("{create} --name seed fails-after-1:1"))?.ok()?;
+    eventually("both have failed", WAIT_LIMIT, || {
         let status = swarmr("status")?;
-        ensure!(status.stdout.contains("is not restarted"), "{status}");
+        let failed = status.stdout.matches("has failed and is not restarted");
+        ensure!(failed.count() == 2, "{status}");
         Ok(())
     })?;
     swarmr("volume backup rows --stop -o saved.tar")?.ok()?;
     assert!(!swarmr("audit")?.ok()?.contains("service stop"));
 
     swarmr("volume restore rows --stop --force --detach -i saved.tar")?.ok()?;
-    eventually("the service runs again", WAIT_LIMIT, || {
+    eventually("the server runs again", WAIT_LIMIT, || {
         let tasks = swarmr("service ps -q db")?.ok()?;
         ensure!(tasks.lines().count() == 2, "{tasks}");
         Ok(())
-    })
+    })?;
+    assert_eq!(swarmr("audit")?.ok()?.matches("service stop").count(), 1);
+    assert_eq!(swarmr("service ps -q seed")?.ok()?.lines().count(), 1);
+    Ok(())
 }
 
 #[test]
-fn a_backup_does_not_stop_a_running_migration() -> Result<()> {
-    let local = cluster(1, 1)?;
+fn backups_and_moves_do_not_interrupt_a_one_shot() -> Result<()> {
+    let local = cluster(1, 2)?;
     let folder = tempfile::tempdir()?;
     let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
     let after = json!({"migrate": {"condition": "service_completed_successfully"}});
-    let file = json!({"name": "shop", "volumes": {"rows": {}}, "services": {
-        "migrate": {"image": "endless:1", "volumes": ["rows:/data"]},
+    let file = json!({"name": "shop", "volumes": {"migrate": {}, "seed": {}}, "services": {
+        "migrate": {"image": "endless:1", "volumes": ["migrate:/data"]},
+        "seed": {"image": "endless:1", "restart": "no", "volumes": ["seed:/data"]},
         "web": {"image": "web:1", "depends_on": after},
     }});
     fs::write(folder.path().join("compose.yaml"), file.to_string())?;
     swarmr("deploy --detach --resolve-image never")?.ok()?;
-    eventually("the migration runs", WAIT_LIMIT, || {
-        let state = swarmr("service ps --format {{.CurrentState}} shop_migrate")?.ok()?;
-        ensure!(state.starts_with("Running"), "{state}");
-        swarmr("volume inspect shop_rows")?.ok().map(drop)
-    })?;
-    let backup = swarmr("volume backup shop_rows --stop -o saved.tar")?;
-    assert!(
-        backup.code == Some(4) && backup.stderr.contains("migration shop_migrate is using"),
-        "{backup}"
-    );
+    for name in ["shop_migrate", "shop_seed"] {
+        eventually("the one-shot runs on its volume", WAIT_LIMIT, || {
+            let state =
+                swarmr(&format!("service ps --format {{{{.CurrentState}}}} {name}"))?.ok()?;
+            ensure!(state.starts_with("Running"), "{state}");
+            swarmr(&format!("volume inspect {name}"))?.ok().map(drop)
+        })?;
+        for command in ["backup --stop -o saved.tar", "move"] {
+            let output = swarmr(&format!("volume {command} {name}"))?;
+            assert!(
+                !output.succeeded() && output.stderr.contains(&format!("service {name} is using")),
+                "{output}"
+            );
+        }
+    }
     Ok(())
 }
 

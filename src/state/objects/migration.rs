@@ -255,6 +255,21 @@ impl State {
         })
     }
 
+    /// Returns whether a migration runs, or a possible one-shot of an unfinished release. If it were stopped,
+    /// it would begin again on the data that it has half written.
+    pub fn is_running_once(&self, service: &Service) -> bool {
+        let spec = &service.spec;
+        let release = spec.stack().and_then(|stack| self.active_release(stack));
+        let has_started =
+            |task: &Arc<Task>| task.desired == DesiredState::Running && !task.has_ended();
+        let is_undeclared = self.supports(Feature::AtomicReleases)
+            && release.is_some_and(|release| release.progress.changed.contains(&service.id))
+            && may_run_once(spec)
+            && !self.has_run_as_worker(service, spec)
+            && self.tasks_of(service.id).any(has_started);
+        is_undeclared || !self.running_migrations(service).is_empty()
+    }
+
     /// Returns the tasks that must be left to finish, if the service is a migration.
     pub fn running_migrations(&self, service: &Service) -> Vec<&Arc<Task>> {
         if !self.is_migration(service) {

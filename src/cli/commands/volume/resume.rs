@@ -462,7 +462,10 @@ fn advice(service: &Service, unfinished: &[Step<'_>]) -> String {
         .filter(|(role, _)| *role == Role::Migration);
     let commands = Vec::from_iter(migrations.map(|(_, migration)| repeat_command(migration)));
     if commands.is_empty() {
-        return advice;
+        return format!(
+            "{advice} If it is not restarted, {} runs it again.",
+            repeat_command(service)
+        );
     }
     format!("{advice} Then finish with {}.", commands.join(" and "))
 }

@@ -25,6 +25,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
+use swarmr_state::objects::migration::may_run_once;
 use swarmr_state::objects::volume::{Affinity, BindCause, Binding, CopyRecord, VolumeAction};
 use swarmr_state::{Feature, Op, Service, State};
 use tokio::io::{ReadHalf, WriteHalf};
@@ -165,13 +166,15 @@ pub(super) fn is_stopping(state: &State, name: &str) -> bool {
 }
 
 /// Returns whether a restore leaves a finished service alone. A seeder would overwrite the restored data,
-/// and the client repeats a migration in its turn. Others that have failed may work with that data.
+/// and the client repeats a migration in its turn. A server that has failed may work with that data.
 pub(super) fn stays_finished_after_restore(state: &State, service: &Service) -> bool {
     let has_failed = || {
         let tasks = state.newest_tasks(service.id);
         tasks.values().any(|task| task.has_failed())
     };
-    state.has_finished(service) && (state.runs_once(service) || !has_failed())
+    let may_be_one_shot = state.runs_once(service)
+        || (may_run_once(&service.spec) && !state.is_long_running(service));
+    state.has_finished(service) && (may_be_one_shot || !has_failed())
 }
 
 /// Chooses the node of a restore as [`locate`] does, or else the cluster's only node.
@@ -652,11 +655,16 @@ fn services_to_stop<'a>(
             service.spec.mode,
             Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
         );
-        let is_migrating = !state.running_migrations(service).is_empty();
-        if (is_job || is_migrating) && live.contains(&service.id) {
-            let kind = if is_job { "job" } else { "migration" };
+        if is_job && live.contains(&service.id) {
             return Err(conflict(format!(
-                "{kind} {} is using volume {name}; wait until it has finished",
+                "job {} is using volume {name}; wait until it has finished",
+                service.name()
+            )));
+        }
+        if state.is_running_once(service) && live.contains(&service.id) {
+            return Err(conflict(format!(
+                "service {} is using volume {name}, and would be interrupted and run again; wait until \
+                 its deployment has finished",
                 service.name()
             )));
         }

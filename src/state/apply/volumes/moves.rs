@@ -94,7 +94,7 @@ impl State {
             self.check_not_moving(member)?;
             self.check_move_source(member, from)?;
         }
-        self.check_move_budgets(name, group.iter())?;
+        self.check_tasks_may_stop(name, group.iter())?;
         for member in &group {
             if self.volume_node(member).is_none() {
                 self.bind(index, at, member, from, BindCause::User, BindProgress::Used);
@@ -153,6 +153,27 @@ impl State {
             }
         }
         group
+    }
+
+    fn check_tasks_may_stop<'a>(
+        &self,
+        name: &str,
+        group: impl Iterator<Item = &'a String> + Clone,
+    ) -> Result<(), Rejected> {
+        let one_shot = group
+            .clone()
+            .flat_map(|member| self.volume_tasks(member))
+            .filter(|(task, _)| !task.has_ended())
+            .filter_map(|(task, _)| self.service(task.service))
+            .find(|service| self.is_running_once(service));
+        if let Some(service) = one_shot {
+            let problem = format!(
+                "service {} is using it, and would be interrupted and run again. Wait until its deployment has finished",
+                service.name()
+            );
+            return Err(volume_error(name, problem));
+        }
+        self.check_move_budgets(name, group)
     }
 
     fn check_move_source(&self, name: &str, from: NodeId) -> Result<(), Rejected> {
@@ -310,7 +331,7 @@ impl State {
                 if is_done
                     && report.pass == Pass::Live
                     && let Err(refusal) =
-                        self.check_move_budgets(&report.volume, volume_move.volumes.keys())
+                        self.check_tasks_may_stop(&report.volume, volume_move.volumes.keys())
                 {
                     self.abandon_move(index, at, volume_move.id, &refusal.to_string());
                     return Reply::Done;
