@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records a real API server's answers to the writes in src/kube-model/tests/writes.txt.
+"""Records a real API server's answers to the writes in src/kubernetes/kube-model/tests/writes.txt.
 
 Usage: kubernetes-answers.py URL TOKEN FILE
 

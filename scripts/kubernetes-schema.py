@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Generates src/kube-model/schema/table.txt, the schemas of the built-in Kubernetes kinds.
+"""Generates src/kubernetes/kube-model/schema/table.txt, the schemas of the built-in Kubernetes kinds.
 
-Usage: kubernetes-schema.py KUBECTL KUBE_APISERVER K8S_PB > src/kube-model/schema/table.txt
+Usage: kubernetes-schema.py KUBECTL KUBE_APISERVER K8S_PB > src/kubernetes/kube-model/schema/table.txt
 
   KUBECTL         a kubectl whose current context is a real API server. Its OpenAPI documents give
                   the names, types, enumerations and merge rules.

@@ -96,7 +96,7 @@ const IMPURE: &[&str] = &[
 ];
 
 /// A map that cannot be iterated has no order that could vary.
-const EXEMPT: &[(&str, &str)] = &[("src/spec/by_id.rs", "HashMap")];
+const EXEMPT: &[(&str, &str)] = &[("src/pure/spec/by_id.rs", "HashMap")];
 
 /// Returns whether a line has a name that starts with `begin`. The end of a longer name or the
 /// start of a string literal does not count.
@@ -109,6 +109,16 @@ fn names(line: &str, begin: &str) -> bool {
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The directories of `src` that hold crates.
+const GROUPS: [&str; 5] = ["foundation", "pure", "kubernetes", "node", "interface"];
+
+/// Returns the directory of a crate in `src`, relative to the root.
+fn crate_directory(name: &str) -> String {
+    let mut candidates = GROUPS.iter().map(|group| format!("src/{group}/{name}"));
+    let found = candidates.find(|directory| root().join(directory).exists());
+    found.unwrap_or_else(|| panic!("no group has the crate {name}"))
 }
 
 /// Returns `FILE:LINE: NAME` for each use of one of the names under a directory.
@@ -140,7 +150,8 @@ fn uses(directory: &str, banned: &[&str]) -> Vec<String> {
 
 /// Returns the dependencies of a crate in `src`, and those of the crates there that it depends on.
 fn dependencies(name: &str) -> BTreeSet<String> {
-    let manifest = fs::read_to_string(root().join("src").join(name).join("Cargo.toml")).unwrap();
+    let manifest = root().join(crate_directory(name)).join("Cargo.toml");
+    let manifest = fs::read_to_string(manifest).unwrap();
     let table = manifest
         .lines()
         .skip_while(|line| *line != "[dependencies]")
@@ -190,8 +201,8 @@ fn crates_do_not_depend_on_higher_layers() {
 
 #[test]
 fn pure_code_has_no_io_clock_or_random_order() {
-    let crates = PURE_CRATES.iter().map(|name| format!("src/{name}"));
-    let all = crates.chain(["src/api-types/format", "net/src/gossip"].map(String::from));
+    let crates = PURE_CRATES.iter().map(|name| crate_directory(name));
+    let all = crates.chain(["src/interface/api-types/format", "net/src/gossip"].map(String::from));
     let found: Vec<_> = all.flat_map(|directory| uses(&directory, IMPURE)).collect();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
@@ -199,12 +210,12 @@ fn pure_code_has_no_io_clock_or_random_order() {
 #[test]
 fn front_ends_write_only_through_the_request_context() {
     let found = [
-        "src/builder",
-        "src/docker-api",
-        "src/engine-client",
-        "src/kube-api",
-        "src/logs",
-        "src/ui",
+        "src/interface/builder",
+        "src/interface/docker-api",
+        "src/interface/engine-client",
+        "src/kubernetes/kube-api",
+        "src/interface/logs",
+        "src/interface/ui",
     ]
     .map(|it| uses(it, &["control.propose("]))
     .concat();
@@ -215,7 +226,7 @@ fn front_ends_write_only_through_the_request_context() {
 fn modules_depend_only_on_lower_layers() {
     let mut found = Vec::new();
     for (name, order) in SUBJECTS {
-        let directory = root().join("src").join(name);
+        let directory = root().join(crate_directory(name));
         let order = Vec::from_iter(order.split(' '));
         for file in rust_files(&directory) {
             let relative = file.strip_prefix(&directory).unwrap().with_extension("");
@@ -301,8 +312,9 @@ fn paths_in_the_architecture_exist() {
     let mut missing = Vec::new();
     for paragraph in text.split("\n\n") {
         let spans = Vec::from_iter(paragraph.split('`').skip(1).step_by(2));
-        // A path is relative to the root, to `src/`, or to a crate that its paragraph names.
-        let mut bases = vec![root().to_owned(), root().join("src")];
+        // A path is relative to the root, to a group, or to a crate that its paragraph names.
+        let mut bases = vec![root().to_owned()];
+        bases.extend(GROUPS.map(|group| root().join("src").join(group)));
         for directory in spans.iter().map(|span| root().join(span)) {
             if directory.join("Cargo.toml").exists() {
                 bases.extend([directory.join("src"), directory]);
@@ -332,9 +344,9 @@ fn every_stored_key_is_in_the_table_of_credentials() {
     ];
     let design = fs::read_to_string(root().join("docs/design/security.md")).unwrap();
     let table = String::from_iter(design.lines().filter(|line| line.starts_with('|')));
-    let mut files = vec![root().join("src/spec/secret.rs")];
-    files.extend(rust_files(&root().join("src/state/objects")));
-    files.extend(rust_files(&root().join("src/daemon/storage")));
+    let mut files = vec![root().join("src/pure/spec/secret.rs")];
+    files.extend(rust_files(&root().join("src/pure/state/objects")));
+    files.extend(rust_files(&root().join("src/node/daemon/storage")));
     let fields = files
         .iter()
         .flat_map(|file| key_fields(&fs::read_to_string(file).unwrap()));

@@ -26,7 +26,7 @@ NOT_LISTS = {f"{V1}/logs", f"{V1}/openapi.json"}
 
 
 def state_tables() -> list[str]:
-    source = (ROOT / "src/state/lib.rs").read_text()
+    source = (ROOT / "src/pure/state/lib.rs").read_text()
     stored = source[source.index("pub struct State {") : source.index("the following ones are indexes")]
     return re.findall(r"^    (\w+): ", stored, re.MULTILINE)
 

@@ -63,7 +63,7 @@ def record(client: Client) -> None:
     applied = apply.SEQUENCES + generated.sequences(1, RECORDED)
     for module, recorded in [("patch", patches.SEQUENCES), ("managed", applied)]:
         session.enter(module)
-        sequences.record(session, recorded, [WIDGET], ROOT / "src" / "kube-model" / module / "reference.jsonl")
+        sequences.record(session, recorded, [WIDGET], ROOT / "src/kubernetes/kube-model" / module / "reference.jsonl")
 
 
 def judge(reference: dict[str, Json], swarmr: dict[str, Json], *, is_complete: bool) -> int:
@@ -108,7 +108,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=DEFAULT_SEED)
     parser.add_argument("--random", type=int, default=DEFAULT_SEQUENCES, help="the number of random sequences")
     parser.add_argument("--save", type=Path, help="a directory for both servers' normalised answers")
-    parser.add_argument("--record", action="store_true", help="rewrite the recordings in src/kube-model")
+    parser.add_argument("--record", action="store_true", help="rewrite the recordings in src/kubernetes/kube-model")
     options = parser.parse_args()
     sections = all_sections(options.seed, options.random)
     sections = {name: it for name, it in sections.items() if name in (options.only or sections)}

@@ -12,12 +12,12 @@ use crate::{Target, target, texts};
 
 pub(crate) const TARGETS: &[Target] = &[
     target("kube-protobuf", protobuf, || {
-        let lines = include_str!("../../../src/kube-model/tests/protobuf.txt").lines();
+        let lines = include_str!("../../../src/kubernetes/kube-model/tests/protobuf.txt").lines();
         let bodies = lines.filter(|it| !it.starts_with(['#', '{']));
         bodies.map(from_hex).collect()
     }),
     target("kube-json", json, || {
-        let lines = include_str!("../../../src/kube-model/tests/writes.txt").lines();
+        let lines = include_str!("../../../src/kubernetes/kube-model/tests/writes.txt").lines();
         let objects = lines.filter_map(|it| it.strip_prefix("object ")?.split_once(' '));
         let built_in = objects.filter(|(path, _)| !path.contains("example.com"));
         built_in.map(|(_, json)| json.into()).collect()

@@ -6,7 +6,7 @@
 //!
 //! - What a release wrote must mean the same when this tree reads it.
 //! - What this tree writes for the same sample must be readable by that release without loss.
-//!   Anything new needs its own sample, and a level (`src/state/objects/level.rs`) or version that keeps it
+//!   Anything new needs its own sample, and a level (`src/pure/state/objects/level.rs`) or version that keeps it
 //!   from older nodes.
 //!
 //! `SWARMR_BLESS=1 cargo test release` regenerates `next`.

@@ -1,5 +1,5 @@
 //! A simulated agent's session. It finds the leader in the same way as a real one
-//! (`src/agent/session`).
+//! (`src/node/agent/session`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

@@ -54,7 +54,7 @@ impl Units {
     /// Writes the unit for a program that no package installed.
     pub(super) fn install(&self, program: &Path) -> Result<(), Failure> {
         let start = format!("{START}{} daemon", quote(&program.to_string_lossy()));
-        let lines = include_str!("../../../../scripts/swarmr.service").lines();
+        let lines = include_str!("../../../../../scripts/swarmr.service").lines();
         let lines = lines.map(|line| {
             if line.starts_with(START) {
                 format!("{start}\n")

@@ -1,7 +1,6 @@
 //! The daemon's process: its options, logging, runtimes, socket and signals.
 
 pub(crate) mod log_queue;
-mod log_targets;
 pub(crate) mod logging;
 pub(crate) mod options;
 pub(crate) mod runtimes;

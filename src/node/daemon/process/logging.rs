@@ -15,7 +15,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use super::log_targets::translate;
 use super::options::LogFormat;
 
 /// Starts logging for the whole process. `RUST_LOG` overrides `--log-level`.
@@ -30,10 +29,8 @@ pub(crate) fn start_with(
     writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
     let filter = match std::env::var("RUST_LOG") {
-        Ok(levels) if !levels.is_empty() => {
-            EnvFilter::try_new(translate(&levels)).context("RUST_LOG")?
-        }
-        _ => EnvFilter::try_new(translate(&levels(level))).with_context(|| {
+        Ok(levels) if !levels.is_empty() => EnvFilter::try_new(&levels).context("RUST_LOG")?,
+        _ => EnvFilter::try_new(levels(level)).with_context(|| {
             format!("invalid --log-level {level:?}: expected a level, or MODULE=LEVEL,…")
         })?,
     };

@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn purging_the_package_removes_the_same_entries() {
-        let script = include_str!("../../../scripts/debian/postrm");
+        let script = include_str!("../../../../scripts/debian/postrm");
         let (_, rest) = script.split_once("for name in").unwrap();
         let (list, _) = rest.split_once(';').unwrap();
         let purged = list.split_whitespace().filter(|word| *word != "\\");

@@ -11,7 +11,7 @@ const SECRET_KEY: &str = "test-secret";
 
 /// Runs a script that installs a program, and returns the directory that it prints.
 fn install(script: &str, name: &str) -> String {
-    let script = format!("{}/../../scripts/{script}", env!("CARGO_MANIFEST_DIR"));
+    let script = format!("{}/../../../scripts/{script}", env!("CARGO_MANIFEST_DIR"));
     run(Command::new(script).arg(name))
 }
 

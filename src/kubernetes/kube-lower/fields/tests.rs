@@ -140,7 +140,7 @@ fn a_value_that_the_server_shows_can_be_sent_back() {
 fn the_manual_matches_the_table() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/kubernetes-fields.md"
+        "/../../../docs/kubernetes-fields.md"
     );
     golden_file::assert_matches(path, &manual());
 }

@@ -6,7 +6,7 @@ use super::table::SECTIONS;
 const INTRODUCTION: &str = "\
 # Kubernetes fields
 
-<!-- Generated from src/kube-lower/fields/table. Run SWARMR_BLESS=1 cargo test --package swarmr-kube-lower to update it. -->
+<!-- Generated from src/kubernetes/kube-lower/fields/table. Run SWARMR_BLESS=1 cargo test --package swarmr-kube-lower to update it. -->
 
 Every field of an object that you can write through [the Kubernetes API](kubernetes.md) has one of three treatments:
 

@@ -200,7 +200,7 @@ fn inline(help: &str) -> String {
 #[test]
 fn the_reference_is_current() {
     golden_file::assert_matches(
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md"),
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/cli.md"),
         &markdown(),
     );
 }
