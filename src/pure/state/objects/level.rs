@@ -27,8 +27,9 @@ impl ClusterVersion {
     pub const THIRD: Self = Self(3);
     pub const FOURTH: Self = Self(4);
     pub const FIFTH: Self = Self(5);
+    pub const SIXTH: Self = Self(6);
     /// The newest level that this build supports.
-    pub const NEWEST: Self = Self::FIFTH;
+    pub const NEWEST: Self = Self::SIXTH;
 
     pub const fn number(self) -> u32 {
         self.0
