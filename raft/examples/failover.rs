@@ -94,6 +94,7 @@ async fn start(
         id,
         dir: dir.join(id.to_string()),
         timing,
+        has_joined: false,
         snapshot_every: 100_000,
         keep_behind: 10_000,
         segment_bytes: 16 << 20,

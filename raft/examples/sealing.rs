@@ -59,6 +59,7 @@ async fn proposals(dir: &Path, sealing: Option<Sealing>) -> Result<Duration, Box
         id: 1,
         dir: dir.to_owned(),
         timing: Timing::lan(),
+        has_joined: false,
         snapshot_every: 1_000_000,
         keep_behind: 0,
         segment_bytes: 16 << 20,

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::member::{Member, MemberId};
-use crate::types::{TypeConfig, Vote};
+use crate::types::{LeaderId, LogId, Membership, TypeConfig, Vote};
 
 /// Incremented whenever the frame layout changes. A variant that is appended to an enum needs no new
 /// version, because an older member refuses it as malformed.
@@ -55,6 +55,33 @@ pub(crate) enum RequestBody {
     },
     /// Ends a quiet period. The leader sends a heartbeat at once, and followers expect one.
     Wake,
+    /// Like `ReadIndex`, for a [`Checkpoint`].
+    Checkpoint,
+    /// Asks for the member's [`Standing`], with its fingerprint at `index`.
+    Standing {
+        index: u64,
+    },
+    /// Gives the caller's address to a member that has refused it, and may not know it.
+    Introduce(Member),
+}
+
+/// A read index that a quorum has confirmed.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    pub(crate) ballot: LeaderId,
+    pub(crate) index: u64,
+    /// The leader's fingerprint at `index`.
+    pub(crate) fingerprint: Option<u64>,
+}
+
+/// How far a member's votes and its log go.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Standing {
+    pub(crate) ballot: LeaderId,
+    pub(crate) last_log: Option<LogId>,
+    pub(crate) membership: Membership,
+    pub(crate) has_whole_log: bool,
+    pub(crate) fingerprint: Option<u64>,
 }
 
 /// A chunk of a snapshot file. Chunks are sent in order, one at a time.
@@ -90,6 +117,8 @@ pub(crate) enum Response {
     },
     /// The response to a request that has no result.
     Done,
+    Checkpoint(Checkpoint),
+    Standing(Standing),
 }
 
 /// The reason why a member refused a request.
@@ -115,6 +144,10 @@ pub(crate) enum Refusal {
     Stopped,
     #[error("the receiving member failed to handle the Raft request: {0}")]
     Failed(String),
+    #[error("the receiving member has lost entries, and waits for the other members")]
+    LogMissing,
+    #[error("the receiving member's history differs from the sender's")]
+    Disputed,
 }
 
 /// An error encoding or decoding a frame.

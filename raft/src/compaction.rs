@@ -345,6 +345,7 @@ mod tests {
         let mib = 1 << 20;
         let config = Config {
             id: 1,
+            has_joined: false,
             dir: (),
             timing: Timing::lan(),
             snapshot_every: 10_000,

@@ -15,6 +15,9 @@ pub struct Config<Dir = PathBuf> {
     /// Directory for the log and the snapshots. Created if absent, and locked while in use. Tests
     /// put it on a simulated disk.
     pub dir: Dir,
+    /// Whether this member may have been part of its group before. If so, an empty directory means
+    /// that it has lost its log.
+    pub has_joined: bool,
     /// The shortest timing. A member lengthens it to fit its network and the disks.
     pub timing: Timing,
     /// Number of entries between snapshots. If the log has grown by less than the size of the last
@@ -132,6 +135,7 @@ impl<Dir: Into<DiskPath>> Config<Dir> {
         Config {
             id: self.id,
             dir: self.dir.into(),
+            has_joined: self.has_joined,
             timing: self.timing,
             snapshot_every: self.snapshot_every,
             keep_behind: self.keep_behind,

@@ -15,6 +15,7 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::integrity::Fingerprints;
 use crate::log;
 use crate::machine::{Machine, SnapshotEncoder};
 use crate::snapshot::{SnapshotFile, SnapshotStore, StateReader};
@@ -46,6 +47,7 @@ pub(crate) struct MachineWorker {
     machine: Box<dyn Machine>,
     jobs: mpsc::Receiver<Job>,
     applied: watch::Sender<u64>,
+    fingerprints: Fingerprints,
 }
 
 /// The adapter that openraft calls as its state machine. Sends the work to `MachineWorker` as jobs.
@@ -92,6 +94,7 @@ pub(crate) fn connect(
         machine,
         jobs: receiver,
         applied,
+        fingerprints: Fingerprints::default(),
     };
     let driver = Driver {
         jobs,
@@ -104,6 +107,10 @@ pub(crate) fn connect(
 }
 
 impl MachineWorker {
+    pub(crate) fn fingerprints(&self) -> Fingerprints {
+        self.fingerprints.clone()
+    }
+
     pub(crate) async fn run(mut self) {
         while let Some(job) = self.jobs.recv().await {
             match job {
@@ -121,6 +128,8 @@ impl MachineWorker {
                 } => {
                     let result = self.machine.restore_from(last_index, &mut state);
                     if result.is_ok() {
+                        self.fingerprints
+                            .record(last_index, self.machine.fingerprint());
                         self.machine.published(last_index);
                         self.applied.send_replace(last_index);
                     }
@@ -151,6 +160,8 @@ impl MachineWorker {
                     break;
                 }
             }
+            self.fingerprints
+                .record(id.index, self.machine.fingerprint());
             last_index = Some(id.index);
         }
         if let Some(index) = last_index {

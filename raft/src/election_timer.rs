@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::codec::{RequestBody, Response};
+use crate::integrity::SharedGuard;
 use crate::leader_contact::LeaderContact;
 use crate::member::{Member, MemberId};
 use crate::network::Network;
@@ -36,6 +37,7 @@ pub(crate) struct ElectionTimer {
     pub(crate) timing: AdaptiveTiming,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) contact: Arc<Mutex<LeaderContact>>,
+    pub(crate) guard: SharedGuard,
     pub(crate) deadline_changed: Arc<Notify>,
     /// The last term in which this member was the leader, and when that began.
     pub(crate) elected: Option<(u64, std::time::Instant)>,
@@ -140,8 +142,11 @@ impl ElectionTimer {
 
     /// Returns whether this member is a voter in the latest or the last committed membership. The
     /// committed one counts because this member may be the only one that has the entry that removes
-    /// it.
+    /// it. A member that has lost entries never campaigns.
     fn may_campaign(&self, status: &Status) -> bool {
+        if !self.guard.get().has_whole_log() {
+            return false;
+        }
         let metrics = self.consensus.server_metrics();
         let committed = metrics.borrow_watched().committed_membership_config.clone();
         has_vote(self.id, &status.members)
@@ -236,7 +241,9 @@ impl ElectionTimer {
         // immediately.
         self.contact().end_campaign(clock::now() + timing.lease / 4);
         let now = clock::now();
-        if pre_vote_granted? && self.contact().begin_self_vote(began, now, &timing) {
+        let has_whole_log = self.guard.get().has_whole_log();
+        if pre_vote_granted? && has_whole_log && self.contact().begin_self_vote(began, now, &timing)
+        {
             let silence = self.contact().silence(began);
             tracing::info!(
                 ?silence,

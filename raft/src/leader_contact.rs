@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use crate::config::Timing;
 use crate::member::MemberId;
-use crate::types::LogId;
 
 /// Length of the window in which the longest gap between a leader's messages is tracked. The
 /// current and the previous window count, so a gap is remembered for one to two windows.
@@ -47,11 +46,6 @@ pub(crate) struct LeaderContact {
     /// This member does not campaign before this time, so that another candidate can win or its own
     /// last attempt can finish.
     no_campaign_before: Instant,
-    /// The last entry that this member acknowledged, if a disk rollback (such as a restored VM
-    /// image) has lost it. Until the entry has been replicated again, this member does not
-    /// campaign, and votes only for candidates that have the entry, because a leader without it
-    /// could lose a committed write.
-    pub(crate) lost: Option<LogId>,
     /// The silence that the leader's last accepted message announced, if any.
     quiet: Option<QuietPeriod>,
     /// Whether a check has begun that the other members have not been told of yet.
@@ -93,7 +87,6 @@ impl LeaderContact {
             is_ignoring_leader: false,
             voted_for_itself: None,
             no_campaign_before: now,
-            lost: None,
             quiet: None,
             must_send_wake: false,
         }
@@ -115,8 +108,8 @@ impl LeaderContact {
     }
 
     /// Prepares this member to vote for itself. Returns `false` if a leader's message has arrived
-    /// after `since`, a leader's lease may still rely on this member, or this member has lost
-    /// entries. Until the vote is cast, this member acknowledges no leader's message, because an
+    /// after `since`, or a leader's lease may still rely on this member.
+    /// Until the vote is cast, this member acknowledges no leader's message, because an
     /// acknowledgement would start a lease that the vote violates.
     pub(crate) fn begin_self_vote(
         &mut self,
@@ -124,9 +117,7 @@ impl LeaderContact {
         now: Instant,
         timing: &Timing,
     ) -> bool {
-        self.is_ignoring_leader = self.is_silent_since(since)
-            && self.is_lease_expired(now, timing)
-            && self.lost.is_none();
+        self.is_ignoring_leader = self.is_silent_since(since) && self.is_lease_expired(now, timing);
         if self.is_ignoring_leader {
             self.voted_for_itself = Some(now);
         }
@@ -238,7 +229,7 @@ impl LeaderContact {
         rank: u32,
         is_alone: bool,
     ) -> Option<Instant> {
-        if self.lost.is_some() || self.unanswered > 0 {
+        if self.unanswered > 0 {
             return None;
         }
         let start = self.timeout_start().unwrap_or(self.began);
@@ -296,7 +287,7 @@ impl LeaderContact {
 
     /// Returns whether a campaign that started at `since` should continue.
     pub(crate) fn may_continue(&self, since: Instant) -> bool {
-        self.is_silent_since(since) && self.no_campaign_before <= since && self.lost.is_none()
+        self.is_silent_since(since) && self.no_campaign_before <= since
     }
 }
 
@@ -491,7 +482,7 @@ mod tests {
         assert!(!contact.is_lease_expired(now + TIMING.read_lease(), &TIMING));
         assert!(contact.is_lease_expired(deadline, &TIMING));
         assert!(contact.election_deadline(&TIMING, 1, false).unwrap() > deadline);
-        contact.lost = Some(crate::types::log_id(1, 1, 1));
+        contact.unanswered = 1;
         assert_eq!(contact.election_deadline(&TIMING, 0, false), None);
     }
 }

@@ -14,6 +14,7 @@
 //!   and the slow heartbeats of an idle leader;
 //! - `serve` and `network`: the server and client sides of a call between members; `appends`: the
 //!   replication stream; `codec`: the wire format;
+//! - `integrity`: lost logs and diverged histories;
 //! - `driver`: the state machine's thread; `snapshot`: snapshot files; `compaction`: when they are
 //!   taken and what is deleted;
 //! - `disk`: the file system interface, and a simulated disk for power-cut tests;
@@ -28,8 +29,8 @@
 //! `error`; [`Status`] has the relevant information.
 //!
 //! Invariants: no write is acknowledged before it is on a quorum's disks. Votes are on disk before
-//! they are granted. A member that detects that its disk lost acknowledged data refuses to start.
-//! If only the leader can detect the loss, the leader replicates the lost entries again.
+//! they are granted. A member whose log is damaged refuses to start. One whose log is missing or
+//! short catches up before it counts, and one whose history differs from the majority's serves no read.
 
 mod appends;
 mod burst_queue;
@@ -44,6 +45,7 @@ mod election_timer;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
+mod integrity;
 mod leader_contact;
 mod log;
 mod machine;
@@ -72,6 +74,7 @@ mod types;
 pub use burst_queue::wake_after_burst;
 pub use config::{Config, Timing};
 pub use error::{InitializeError, MembershipError, ProposeError, ReadError, StartError, WaitError};
+pub use integrity::Integrity;
 pub use log::LogStats;
 pub use machine::{Machine, SnapshotEncoder};
 pub use member::{Member, MemberId};

@@ -18,6 +18,12 @@ pub trait Machine: Send + 'static {
     /// get their replies, and after a restore. `last_index` may be that of an internal Raft entry.
     fn published(&mut self, last_index: u64);
 
+    /// Returns a hash of all entries that have been applied, which must survive a snapshot. Members
+    /// compare it, because disks that were rolled back can give two entries the same term and index.
+    fn fingerprint(&self) -> Option<u64> {
+        None
+    }
+
     /// Captures the state cheaply. The closure encodes it later on another thread, while `apply`
     /// continues.
     fn snapshot(&self) -> Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;

@@ -1,8 +1,9 @@
 //! The client side of the protocol. Encodes openraft's requests and sends them through the
 //! application's [`Transport`].
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either};
@@ -20,8 +21,9 @@ use openraft::raft::{
 use tokio::sync::watch;
 
 use crate::appends;
-use crate::codec::{self, Request, RequestBody, Response, SnapshotChunk};
+use crate::codec::{self, Refusal, Request, RequestBody, Response, SnapshotChunk};
 use crate::config::Timing;
+use crate::integrity::Integrity;
 use crate::member::{Member, MemberId};
 use crate::snapshot::SnapshotFile;
 use crate::status::Status;
@@ -47,6 +49,8 @@ pub(crate) struct Network {
     announced: watch::Sender<u64>,
     /// See `quorum_contact::pauses_heartbeats`.
     heartbeats_paused: Arc<AtomicBool>,
+    /// The members that refused the last request for their support because of their logs.
+    abstaining: Arc<Mutex<BTreeMap<MemberId, Integrity>>>,
 }
 
 /// The client for one type of traffic to one member: replication, heartbeats or snapshots.
@@ -66,7 +70,7 @@ pub(crate) enum CallError {
     #[error(transparent)]
     Codec(#[from] codec::CodecError),
     #[error("the Raft request was refused: {0}")]
-    Refused(codec::Refusal),
+    Refused(Refusal),
     #[error("the response does not match the request")]
     Mismatch,
     #[error("cannot read the snapshot")]
@@ -88,6 +92,7 @@ impl Network {
             status,
             announced: watch::Sender::new(0),
             heartbeats_paused: Arc::default(),
+            abstaining: Arc::default(),
         }
     }
 
@@ -127,7 +132,38 @@ impl Network {
             Err(CallError::Transport(TransportError::TimedOut)) => self.timing.on_call(to.id, true),
             Err(_) => {}
         }
+        if kind != CallKind::Other && self.record_abstention(to.id, &outcome) {
+            self.introduce(to, deadline).await;
+        }
         outcome
+    }
+
+    pub(crate) fn abstaining(&self) -> BTreeMap<MemberId, Integrity> {
+        self.abstaining.lock().expect("lock poisoned").clone()
+    }
+
+    /// Returns whether a member has refused its support because of its log.
+    fn record_abstention(&self, member: MemberId, outcome: &Result<Response, CallError>) -> bool {
+        let mut abstaining = self.abstaining.lock().expect("lock poisoned");
+        let integrity = match outcome {
+            Err(CallError::Refused(Refusal::LogMissing)) => Integrity::CatchingUp,
+            Err(CallError::Refused(Refusal::Disputed)) => Integrity::Disputed,
+            _ => {
+                abstaining.remove(&member);
+                return false;
+            }
+        };
+        abstaining.insert(member, integrity);
+        true
+    }
+
+    async fn introduce(&self, to: &Member, deadline: Duration) {
+        let own = self.status.borrow().member(self.from).cloned();
+        if let Some(own) = own {
+            let request = RequestBody::Introduce(own);
+            // The next refusal repeats it.
+            let _ = self.call(to, CallKind::Other, request, deadline).await;
+        }
     }
 
     /// Sends a request to a member and waits for the response until the deadline.
@@ -238,7 +274,7 @@ impl Link {
         let request = RequestBody::QuietHeartbeat { heartbeat, next_in };
         let deadline = self.timing().lease;
         let outcome = self.ask(CallKind::Heartbeat, request, deadline).await;
-        if matches!(outcome, Err(CallError::Refused(codec::Refusal::Malformed))) {
+        if matches!(outcome, Err(CallError::Refused(Refusal::Malformed))) {
             // The member has been downgraded.
             timing.set_supports_quiescence(self.to.id, false);
         }

@@ -20,6 +20,7 @@ use crate::disk::DiskPath;
 use crate::error::{
     InitializeError, MembershipError, ProposeError, ReadError, StartError, WaitError,
 };
+use crate::integrity::{Guard, Integrity};
 use crate::log::LogStats;
 use crate::machine::Machine;
 use crate::member::{Member, MemberId};
@@ -82,6 +83,13 @@ impl Raft {
         let parts = &self.inner.parts;
         if first.id != parts.server.id {
             return Err(InitializeError::NotThisMember(parts.server.id));
+        }
+        if self.status().last_log.is_none() {
+            parts.server.guard.update(Guard::begin_group);
+            let mut integrity = parts.integrity.clone();
+            let intact = integrity.wait_for(|it| *it == Integrity::Intact);
+            let waited = tokio::time::timeout(self.timing().quorum_timeout(), intact).await;
+            waited.map(drop).map_err(|_| InitializeError::TimedOut)?;
         }
         let nodes = BTreeMap::from([(first.id, Contact::from(first))]);
         match self.while_running(parts.consensus.initialize(nodes)).await {
@@ -237,6 +245,23 @@ impl Raft {
     /// current ones. Rapid changes are coalesced.
     pub fn watch(&self) -> watch::Receiver<Status> {
         self.inner.parts.status.clone()
+    }
+
+    /// Subscribes to whether this member's log can be relied on.
+    pub fn integrity(&self) -> watch::Receiver<Integrity> {
+        self.inner.parts.integrity.clone()
+    }
+
+    /// Returns the members that withhold their support from this one because of their logs. Only a
+    /// leader or a candidate asks for it.
+    pub fn abstaining(&self) -> BTreeMap<MemberId, Integrity> {
+        self.inner.parts.reader.network.abstaining()
+    }
+
+    /// Makes this member [`Integrity::Diverged`], because the application has found that its state
+    /// differs from the majority's.
+    pub fn mark_diverged(&self) {
+        self.inner.parts.server.guard.update(Guard::diverge);
     }
 
     /// Returns the timing in use: the configured one, lengthened to fit the measured round trips and

@@ -4,17 +4,19 @@
 use std::time::Duration;
 
 use openraft::LinearizerOption;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, LinearizableReadError, RaftError};
 use tokio::sync::watch;
 
-use crate::codec::{Refusal, RequestBody, Response};
+use crate::codec::{Checkpoint, Refusal, RequestBody, Response};
 use crate::error::{ReadError, WaitError};
+use crate::integrity::{Fingerprints, SharedGuard};
 use crate::member::{Member, MemberId};
 use crate::network::{CallError, Network};
 use crate::status::Status;
 use crate::timing::AdaptiveTiming;
 use crate::transport::CallKind;
-use crate::types::{Consensus, TypeConfig};
+use crate::types::{Consensus, LeaderId, TypeConfig};
 
 /// Serves read barriers for one member.
 #[derive(Clone)]
@@ -24,6 +26,8 @@ pub(crate) struct Reader {
     pub(crate) timing: AdaptiveTiming,
     /// Index of the last entry that the state machine has applied and published.
     pub(crate) applied: watch::Receiver<u64>,
+    pub(crate) fingerprints: Fingerprints,
+    pub(crate) guard: SharedGuard,
 }
 
 impl Reader {
@@ -40,8 +44,28 @@ impl Reader {
         self.wait_for_read_index(index).await
     }
 
+    /// Like `confirm`, with what a follower needs to compare its history with this leader's.
+    pub(crate) async fn checkpoint(&self) -> Result<Checkpoint, ReadError> {
+        let ballot = self.ballot();
+        let index = self.confirm().await?;
+        if self.ballot() != ballot {
+            return Err(ReadError::NoQuorum);
+        }
+        Ok(Checkpoint {
+            ballot,
+            index,
+            fingerprint: self.fingerprints.at(index),
+        })
+    }
+
+    fn ballot(&self) -> LeaderId {
+        let metrics = self.consensus.server_metrics();
+        metrics.borrow_watched().vote.leader_id
+    }
+
     /// On any member: gets a read index from the leader, then waits for the local state machine. A
     /// dead leader never responds, so the wait ends with `NotLeader` as soon as another is elected.
+    /// If the leader's answer shows that their histories differ, this member disputes it.
     pub(crate) async fn barrier_on_any_member(
         &self,
         mut status: watch::Receiver<Status>,
@@ -52,14 +76,21 @@ impl Reader {
         };
         let followed = status.borrow_and_update().leader.clone();
         let leader = known.or(followed).ok_or(ReadError::NoQuorum)?;
-        let index = tokio::select! {
+        let applied_before = *self.applied.borrow();
+        let checkpoint = tokio::select! {
             biased;
-            index = self.request_read_index(&leader) => index?,
+            checkpoint = self.request_read_index(&leader) => checkpoint?,
             next = successor(&mut status, leader.id) => {
                 return Err(ReadError::NotLeader { leader: Some(next) });
             }
         };
-        self.wait_for_read_index(index).await
+        let index = self.wait_for_read_index(checkpoint.index).await?;
+        let fingerprints = self.fingerprints.at(index).zip(checkpoint.fingerprint);
+        if index < applied_before || fingerprints.is_some_and(|(own, leader)| own != leader) {
+            self.guard.update(|guard| guard.dispute(checkpoint.ballot));
+            return Err(ReadError::NoQuorum);
+        }
+        Ok(index)
     }
 
     /// Waits until the state machine has applied `index`.
@@ -89,6 +120,9 @@ impl Reader {
     }
 
     async fn read_index(&self, lease: Duration) -> Result<u64, ReadError> {
+        if !self.guard.get().may_read() {
+            return Err(ReadError::NoQuorum);
+        }
         let option = LinearizerOption::new(Some(lease), !self.network.are_heartbeats_paused())
             .with_wait_timeout(self.timing.current().election_max);
         let linearizer = self
@@ -99,18 +133,40 @@ impl Reader {
         Ok(linearizer.read_log_id().index())
     }
 
-    async fn request_read_index(&self, leader: &Member) -> Result<u64, ReadError> {
+    async fn request_read_index(&self, leader: &Member) -> Result<Checkpoint, ReadError> {
+        // A state machine has fingerprints only once every member knows the request for them.
+        let response = match self.fingerprints.newest() {
+            Some(_) => self.request_checkpoint(leader).await,
+            None => self.ask_leader(leader, RequestBody::ReadIndex).await,
+        };
+        response.map_err(|error| match error {
+            CallError::Refused(Refusal::NotLeader { leader }) => ReadError::NotLeader { leader },
+            _ => ReadError::NoQuorum,
+        })
+    }
+
+    pub(crate) async fn request_checkpoint(
+        &self,
+        leader: &Member,
+    ) -> Result<Checkpoint, CallError> {
+        self.ask_leader(leader, RequestBody::Checkpoint).await
+    }
+
+    async fn ask_leader(
+        &self,
+        leader: &Member,
+        request: RequestBody,
+    ) -> Result<Checkpoint, CallError> {
         let deadline = self.timing.for_peer(leader.id).bulk_deadline();
-        let response = self
-            .network
-            .ask(leader, CallKind::Other, RequestBody::ReadIndex, deadline)
-            .await;
-        match response {
-            Ok(Response::ReadIndex(index)) => Ok(index),
-            Err(CallError::Refused(Refusal::NotLeader { leader })) => {
-                Err(ReadError::NotLeader { leader })
-            }
-            _ => Err(ReadError::NoQuorum),
+        let response = self.network.ask(leader, CallKind::Other, request, deadline);
+        match response.await? {
+            Response::Checkpoint(checkpoint) => Ok(checkpoint),
+            Response::ReadIndex(index) => Ok(Checkpoint {
+                ballot: self.ballot(),
+                index,
+                fingerprint: None,
+            }),
+            _ => Err(CallError::Mismatch),
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::disk::DiskPath;
 use crate::driver;
 use crate::election_timer::ElectionTimer;
 use crate::error::StartError;
+use crate::integrity::{Inquiry, Integrity, SharedGuard};
 use crate::leader_contact::LeaderContact;
 use crate::log::{Log, LogStats};
 use crate::machine::Machine;
@@ -57,6 +58,7 @@ pub(crate) struct Parts {
     pub(crate) server: Server,
     pub(crate) compaction: Arc<CompactionRequests>,
     pub(crate) status: watch::Receiver<Status>,
+    pub(crate) integrity: watch::Receiver<Integrity>,
     pub(crate) log_stats: Box<dyn Fn() -> LogStats + Send + Sync>,
 }
 
@@ -173,14 +175,23 @@ async fn build(
     let (mut log, log_thread) = Log::open(&dir.log(), config.segment_bytes, sealing)?;
     let log_state = log.get_log_state().await.map_err(at(&dir.log()))?;
     let log_begins = log_state.last_purged_log_id.map_or(0, |id| id.index + 1);
-    let voted = log.get_log_reader().await.read_vote().await;
-    let no_votes_before = match voted.map_err(at(&dir.log()))? {
-        Some(_) => clock::now() + config.timing.lease,
-        None => clock::now(),
+    let marker = dir.loss_marker();
+    if config.has_joined && log_state.last_log_id.is_none() {
+        marker.set(true).map_err(at(&config.dir))?;
+    }
+    let has_lost_log = marker.is_set().map_err(at(&config.dir))?;
+    let guard = SharedGuard::new(has_lost_log);
+    let mut log_reader = log.get_log_reader().await;
+    let voted = log_reader.read_vote().await.map_err(at(&dir.log()))?;
+    let no_votes_before = if voted.is_some() || has_lost_log {
+        clock::now() + config.timing.lease
+    } else {
+        clock::now()
     };
     let snapshots = Arc::new(SnapshotStore::open(&dir.snapshots(), log_begins, sealing)?);
     let (applied_tx, applied) = watch::channel(0);
     let (machine_worker, driver) = driver::connect(machine, snapshots.clone(), applied_tx);
+    let fingerprints = machine_worker.fingerprints();
     let machine_thread =
         Worker::start("raft-machine", move || machine_worker.run()).map_err(at(&config.dir))?;
     let (status_tx, status) = watch::channel(Status::unknown(config.id));
@@ -235,6 +246,7 @@ async fn build(
         timing: timing.clone(),
         status: status.clone(),
         contact: contact.clone(),
+        guard: guard.clone(),
         deadline_changed: deadline_changed.clone(),
         elected: None,
     };
@@ -244,11 +256,27 @@ async fn build(
         network,
         timing: timing.clone(),
         applied,
+        fingerprints,
+        guard: guard.clone(),
     };
+    let (integrity_tx, integrity) = watch::channel(guard.get().integrity());
+    let inquiry = Inquiry {
+        id: config.id,
+        guard: guard.clone(),
+        reader: reader.clone(),
+        marker,
+        status: status.clone(),
+        integrity: integrity_tx,
+        deadline_changed: deadline_changed.clone(),
+        verified: None,
+    };
+    TypeConfig::spawn(inquiry.run());
     let server = Server {
         id: config.id,
         consensus: consensus.clone(),
         reader: reader.clone(),
+        log: log_reader,
+        guard,
         snapshots,
         no_votes_before,
         incoming: Arc::default(),
@@ -264,6 +292,7 @@ async fn build(
         server,
         compaction,
         status,
+        integrity,
         log_stats,
     };
     let threads = Threads {

@@ -13,21 +13,27 @@ use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
 
 use crate::clock;
-use crate::codec::{self, CodecError, Refusal, Request, RequestBody, Response, SnapshotChunk};
+use crate::codec::{
+    self, CodecError, Refusal, Request, RequestBody, Response, SnapshotChunk, Standing,
+};
 use crate::error::ReadError;
+use crate::integrity::{Fit, SharedGuard};
 use crate::leader_contact::LeaderContact;
+use crate::log::LogReader;
 use crate::member::MemberId;
 use crate::read::Reader;
 use crate::snapshot::{IncomingFile, SnapshotStore};
 use crate::threads;
 use crate::timing::AdaptiveTiming;
-use crate::types::{Consensus, LogId, TypeConfig};
+use crate::types::{Consensus, LeaderId, LogId, TypeConfig};
 
 /// Handles incoming calls for one member.
 pub(crate) struct Server {
     pub(crate) id: MemberId,
     pub(crate) consensus: Consensus,
     pub(crate) reader: Reader,
+    pub(crate) log: LogReader,
+    pub(crate) guard: SharedGuard,
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// No vote is granted before this time. After a restart, a leader's lease may still rely on
     /// this member's earlier acknowledgement, which openraft does not persist.
@@ -95,6 +101,9 @@ impl Server {
                 self.handle_pre_vote(request.from, vote).await?,
             )),
             RequestBody::Transfer(transfer) => {
+                if !self.guard.get().has_whole_log() {
+                    return Err(Refusal::LogMissing);
+                }
                 let response = consensus
                     .handle_transfer_leader(transfer)
                     .await
@@ -110,14 +119,47 @@ impl Server {
             }),
             RequestBody::ReadIndex => {
                 self.wake();
-                match self.reader.confirm().await {
-                    Ok(index) => Ok(Response::ReadIndex(index)),
-                    Err(ReadError::NotLeader { leader }) => Err(Refusal::NotLeader { leader }),
-                    Err(ReadError::NoQuorum | ReadError::TimedOut) => Err(Refusal::NoQuorum),
-                    Err(ReadError::Stopped) => Err(Refusal::Stopped),
-                }
+                let index = self.reader.confirm().await;
+                Ok(Response::ReadIndex(index.map_err(read_refusal)?))
+            }
+            RequestBody::Checkpoint => {
+                self.wake();
+                let checkpoint = self.reader.checkpoint().await;
+                Ok(Response::Checkpoint(checkpoint.map_err(read_refusal)?))
+            }
+            RequestBody::Standing { index } => Ok(Response::Standing(self.standing(index))),
+            RequestBody::Introduce(caller) => {
+                self.guard.update(|guard| guard.add_caller(caller));
+                Ok(Response::Done)
             }
         }
+    }
+
+    fn standing(&self, index: u64) -> Standing {
+        let server = self.consensus.server_metrics().borrow_watched().clone();
+        Standing {
+            ballot: server.vote.leader_id,
+            last_log: self.consensus.data_metrics().borrow_watched().last_log,
+            membership: server.membership_config.membership().clone(),
+            has_whole_log: self.guard.get().has_whole_log(),
+            fingerprint: self.reader.fingerprints.at(index),
+        }
+    }
+
+    /// Refuses a leader's message unless this member's log allows following it. `ids` are the
+    /// entries of the leader's log that the message names.
+    fn admit_leader(
+        &self,
+        ballot: LeaderId,
+        ids: impl Iterator<Item = LogId>,
+    ) -> Result<(), Refusal> {
+        let fit = self.log.fit(ballot, ids);
+        let has_leader =
+            fit == Fit::Outdated && self.has_live_leader(&self.contact(), clock::now());
+        let mut admitted = Ok(());
+        self.guard
+            .update(|guard| admitted = guard.admit_leader(ballot, fit, has_leader));
+        admitted
     }
 
     /// See [`Raft::wake`](crate::Raft::wake).
@@ -140,26 +182,37 @@ impl Server {
         append: AppendEntriesRequest<TypeConfig>,
         quiet_for: Option<Duration>,
     ) -> Result<Response, Refusal> {
+        let ballot = append.vote.leader_id;
         let is_heartbeat = append.entries.is_empty();
-        let last = append.entries.last();
-        let last = last.map(|entry| entry.log_id).or(append.prev_log_id);
+        let entries = append.entries.iter().map(|entry| entry.log_id);
+        let ids = append.prev_log_id.into_iter().chain(entries);
+        let last = ids.clone().next_back();
+        self.admit_leader(ballot, ids)?;
         if !self.contact().on_leader_message(from, clock::now()) {
             return Err(Refusal::NotNow);
         }
         let _unanswered = PendingResponseGuard::new(self);
         let response = self.consensus.append_entries(append).await;
         let response = response.map_err(refusal)?;
-        self.record_leader_message(from, &response, is_heartbeat, last, quiet_for);
+        self.record_leader_message(from, &response, quiet_for);
+        match response {
+            AppendEntriesResponse::Success => {
+                self.guard.update(|guard| guard.matched(ballot, last))
+            }
+            // A heartbeat carries the ID of the last entry that this member acknowledged.
+            AppendEntriesResponse::Conflict if is_heartbeat => {
+                self.guard.update(|guard| guard.found_missing(ballot, last));
+            }
+            _ => {}
+        }
         Ok(Response::Append(response))
     }
 
-    /// Records the outcome of a leader's append request, which ended at `last`.
+    /// Records the outcome of a leader's append request.
     fn record_leader_message(
         &self,
         from: MemberId,
         response: &AppendEntriesResponse<TypeConfig>,
-        is_heartbeat: bool,
-        last: Option<LogId>,
         quiet_for: Option<Duration>,
     ) {
         let mut contact = self.contact();
@@ -171,19 +224,6 @@ impl Server {
             self.deadline_changed.notify_one();
         }
         contact.on_message_accepted(from, now, quiet_for);
-        if !response.is_conflict() {
-            if contact.lost.take_if(|lost| last >= Some(*lost)).is_some() {
-                tracing::info!("this member has recovered the entries that its disk had lost");
-            }
-        } else if is_heartbeat && last > contact.lost {
-            // A heartbeat carries the ID of the last entry that this member acknowledged, so a
-            // conflict means that this member has lost that entry.
-            tracing::warn!(
-                "this member's disk was rolled back to an older state: acknowledged entries are missing \
-                 and will be replicated from the leader again"
-            );
-            contact.lost = last;
-        }
     }
 
     /// Handles a vote request, and refuses it if a leader's lease may rely on this member.
@@ -246,19 +286,21 @@ impl Server {
     }
 
     fn check_may_vote(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Refusal> {
-        let contact = self.contact();
+        self.guard
+            .get()
+            .admit_candidate(request.vote.leader_id, request.last_log_id)?;
         let now = clock::now();
-        if now < self.no_votes_before || request.last_log_id < contact.lost {
+        let has_leader = !request.leadership_transfer && self.has_live_leader(&self.contact(), now);
+        if now < self.no_votes_before || has_leader {
             return Err(Refusal::NotNow);
         }
-        // If this member is the leader, its own lease must have expired too.
-        let is_lease_expired = contact.is_lease_expired(now, &self.timing.current())
-            && !self.is_active_leader(&contact, now);
-        if is_lease_expired || request.leadership_transfer {
-            Ok(())
-        } else {
-            Err(Refusal::NotNow)
-        }
+        Ok(())
+    }
+
+    /// Returns whether the lease of a leader, which may be this member, has yet to expire.
+    fn has_live_leader(&self, contact: &LeaderContact, now: Instant) -> bool {
+        !contact.is_lease_expired(now, &self.timing.current())
+            || self.is_active_leader(contact, now)
     }
 
     /// Returns whether this member is the leader and has a recent quorum acknowledgement, or has had
@@ -288,6 +330,7 @@ impl Server {
         chunk: SnapshotChunk,
     ) -> Result<Response, Refusal> {
         let vote = chunk.vote;
+        self.admit_leader(vote.leader_id, std::iter::empty())?;
         let incoming = self.incoming.clone();
         let snapshots = self.snapshots.clone();
         let complete = blocking(move || {
@@ -303,6 +346,7 @@ impl Server {
             Ok(complete) => complete,
             Err(next) => return Ok(Response::SnapshotPiece { next }),
         };
+        self.admit_leader(vote.leader_id, meta.last_log_id.into_iter())?;
         // A snapshot renews the leader's lease, as entries do.
         if !self.contact().on_leader_message(from, clock::now()) {
             return Err(Refusal::NotNow);
@@ -361,6 +405,14 @@ fn refusal(error: RaftError<TypeConfig, Infallible>) -> Refusal {
     match error {
         RaftError::Fatal(fatal) => stopped(fatal),
         RaftError::APIError(never) => match never {},
+    }
+}
+
+fn read_refusal(error: ReadError) -> Refusal {
+    match error {
+        ReadError::NotLeader { leader } => Refusal::NotLeader { leader },
+        ReadError::NoQuorum | ReadError::TimedOut => Refusal::NoQuorum,
+        ReadError::Stopped => Refusal::Stopped,
     }
 }
 

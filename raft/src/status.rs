@@ -7,7 +7,7 @@ use openraft::{Instant as _, ServerState};
 
 use crate::clock;
 use crate::member::{Member, MemberId};
-use crate::types::{Membership, Metrics};
+use crate::types::{LeaderId, Membership, Metrics};
 
 /// A member's role in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -85,6 +85,14 @@ impl Status {
     pub fn since_quorum_ack(&self) -> Option<Duration> {
         self.last_quorum_ack
             .map(|at| clock::now().saturating_duration_since(at))
+    }
+
+    /// Returns the term and the ID of the leader.
+    pub(crate) fn ballot(&self) -> Option<LeaderId> {
+        Some(LeaderId {
+            term: self.term,
+            node_id: self.leader.as_ref()?.id,
+        })
     }
 
     /// Looks up a voter or learner by ID.

@@ -48,6 +48,31 @@ impl StoreDir {
     pub(crate) fn snapshots(&self) -> DiskPath {
         self.root.join("snapshots")
     }
+
+    pub(crate) fn loss_marker(&self) -> LossMarker {
+        LossMarker(self.root.join("CATCHING-UP"))
+    }
+}
+
+/// The file that exists while a member lacks entries that it may have acknowledged. Its methods block
+/// on the disk.
+#[derive(Clone, Debug)]
+pub(crate) struct LossMarker(DiskPath);
+
+impl LossMarker {
+    pub(crate) fn is_set(&self) -> io::Result<bool> {
+        self.0.exists()
+    }
+
+    pub(crate) fn set(&self, has_loss: bool) -> io::Result<()> {
+        if has_loss {
+            return self.0.replace(&[]);
+        }
+        if self.is_set()? {
+            self.0.remove()?;
+        }
+        self.0.parent().sync_dir()
+    }
 }
 
 /// Returns the ID of the member that owns a directory, or `None` if it cannot be read.

@@ -225,6 +225,8 @@ fn hello_message(node: &LocalNode, hostname_bytes: usize) -> ToManager {
         },
         applied: Stamp::default(),
         is_twin: false,
+        tables: Vec::new(),
+        held: None,
     }
 }
 

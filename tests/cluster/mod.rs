@@ -29,6 +29,7 @@ mod leaving;
 mod limits;
 mod loads;
 mod locking;
+mod lost_disks;
 mod lost_volumes;
 mod machines;
 mod namespaces;

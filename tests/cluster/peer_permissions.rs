@@ -167,6 +167,13 @@ impl Attacker {
                 from: Vec::new(),
                 is_required: true,
             },
+            Request::Moved => ControlRequest::Moved {
+                start: 1,
+                addr: "127.0.0.1:1".to_owned(),
+            },
+            Request::MemberId => ControlRequest::MemberId,
+            Request::StateDigest => ControlRequest::StateDigest { index: 1 },
+            Request::Diverged => ControlRequest::Diverged,
             Request::HandOverImages => ControlRequest::HandOverImages,
             Request::RetainedLogs => {
                 ControlRequest::RetainedLogs(swarmr_protocol::logs::LogFilter::All)
@@ -256,6 +263,8 @@ impl Attacker {
                 description: NodeDescription::default(),
                 applied: Stamp::default(),
                 is_twin: false,
+                tables: Vec::new(),
+                held: None,
             },
             ToManager::Reports(reports),
             ToManager::Described(NodeDescription {

@@ -163,6 +163,13 @@ fn call_format_is_compatible_with_releases() {
             is_required: true,
         },
         ControlRequest::HandOverImages,
+        ControlRequest::Moved {
+            start: 7,
+            addr: text("192.0.2.9:2377"),
+        },
+        ControlRequest::MemberId,
+        ControlRequest::StateDigest { index: 12 },
+        ControlRequest::Diverged,
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -286,6 +293,9 @@ fn call_format_is_compatible_with_releases() {
             opt_out_file: None,
             progress: None,
         }))),
+        ControlResponse::Moves(vec![manager()]),
+        ControlResponse::MemberId(Some(12)),
+        ControlResponse::StateDigest(Some(7)),
     ];
     check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
     check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);
@@ -301,6 +311,8 @@ fn session_format_is_compatible_with_releases() {
             description: description("n1"),
             applied: STAMP,
             is_twin: false,
+            tables: Vec::new(),
+            held: None,
         },
         ToManager::Heartbeat,
         ToManager::Reports(vec![TaskReport {
@@ -320,6 +332,8 @@ fn session_format_is_compatible_with_releases() {
             description: unhealthy_description(),
             applied: STAMP,
             is_twin: true,
+            tables: Vec::new(),
+            held: None,
         },
         ToManager::AskTime(Timestamp(5_000)),
         ToManager::Called([ServiceId::from_bits(1)].into()),
@@ -353,7 +367,7 @@ fn session_format_is_compatible_with_releases() {
         &to_manager,
     );
     check_all_variants(&mut group, ("protocol/session.rs", "ToAgent"), &to_agent);
-    let opening = swarmr_protocol::session::Opening::Hello {
+    let opening = ToManager::Hello {
         addr: text("192.0.2.1:2377"),
         description: description("n1"),
         applied: STAMP,
@@ -362,8 +376,18 @@ fn session_format_is_compatible_with_releases() {
             network: Some(swarmr_spec::NetworkId::from_bits(1)),
             digest: [7; 32],
         }],
+        held: None,
     };
     check_sample(&mut group, "opening", &opening);
+    let held = swarmr_protocol::session::HeldAssignment {
+        stamp: STAMP,
+        position: swarmr_state::objects::history::Position {
+            index: 12,
+            term_id: 7,
+        },
+        managers: vec![node(1)],
+    };
+    check_sample(&mut group, "held", &held);
     group.finish();
 }
 

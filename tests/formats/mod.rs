@@ -70,7 +70,9 @@ fn variant(value: &impl Debug) -> String {
 
 /// Returns an enum's variants by parsing its source.
 fn variants(code: &str, name: &str) -> BTreeSet<String> {
-    let code = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(code);
+    let code = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("src/pure")
+        .join(code);
     let code = fs::read_to_string(code).unwrap();
     // Samples keep the name that their enum had when it was released.
     let alias = format!(" as {name};");

@@ -46,6 +46,10 @@ fn operation_format_is_compatible_with_releases() {
         }],
         super::pod_settings::idle_pause(),
         vec![super::releases::commit().into()],
+        vec![Op::NoteRewind {
+            witness: swarmr_spec::NodeId::from_bits(1),
+            id: 7,
+        }],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -216,6 +216,7 @@ impl Run {
             Ok(())
         });
         is_idle.context(Violation::NotConverged)?;
+        self.check_managers()?;
         for workload in self.workloads() {
             let converged = eventually("it converges", WAIT_LIMIT, || self.convergence(workload));
             let is_running = converged.context(Violation::NotConverged)??;

@@ -3,6 +3,7 @@
 
 mod builds;
 mod cluster;
+mod disks;
 mod engine;
 mod idle;
 mod invariants;
@@ -54,6 +55,22 @@ fn a_manager_on_a_full_disk_stops_services_and_then_recovers() {
     let successes = harness.successes.into_inner().unwrap();
     assert_eq!(successes.get(&Action::Stop), Some(&1));
     assert_eq!(successes.get(&Action::Deploy), Some(&2));
+}
+
+#[test]
+fn managers_keep_their_writes_while_one_disk_at_a_time_is_replaced() {
+    let script = "Deploy Service; PromoteAll; SaveDisks; Kill h3; WriteConfig h1; LoseLog h2; Kill h1; \
+                  Restart h3; Restart h2; Settle; WriteConfig h2; PutDiskBack h1; Cut h2; WriteConfig h1; \
+                  TruncateLog h3; RunClone";
+    assert!(Harness::new(Engine::Fake).passes("the script", &parse_script(script).unwrap()));
+}
+
+#[test]
+fn nodes_follow_managers_that_were_put_back_and_keep_their_data() {
+    let script = "Deploy Service; WriteConfig h1; RunClone; SaveDisks; Restart h1; Settle; Restart h1; Settle; \
+                  Move Service h2; Move Service h3; WriteConfig h1; PutMajorityBack; Settle; PromoteAll; \
+                  SaveDisks; WriteConfig h3; Update Service; PutMajorityBack; WriteConfig h1";
+    assert!(Harness::new(Engine::Fake).passes("the script", &parse_script(script).unwrap()));
 }
 
 #[test]

@@ -45,6 +45,10 @@ pub(super) enum Violation {
     TwoWriters,
     /// A stack runs an image that was built for another.
     ForeignBuild,
+    /// Managers answer differently, or a clone leads a cluster of its own.
+    SplitBrain,
+    /// A ready node does not run what it is assigned.
+    IgnoredAssignment,
     Panicked,
 }
 

@@ -10,6 +10,7 @@ use testhosts::{Output, eventually};
 
 use super::builds::{BuildModel, Source};
 use super::cluster::{Cluster, Fault, HOSTS, KILLED};
+use super::disks::{DiskModel, Tampering};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
 use super::lineage::Hazard;
 use super::model::{Desired, Model, Violation};
@@ -39,6 +40,7 @@ pub(super) struct Run {
     pub(super) last_album: u32,
     pub(super) builds: BuildModel,
     pub(super) overlap: OverlapModel,
+    pub(super) disks: DiskModel,
     /// The workload whose task is paused when it is idle.
     pub(super) idle: Option<Workload>,
     /// Whether the service of [`Action::Serve`] exists.
@@ -89,6 +91,7 @@ impl Run {
             last_album: 0,
             builds: BuildModel::default(),
             overlap: OverlapModel::default(),
+            disks: DiskModel::default(),
             idle: None,
             has_front: false,
             slow_backups: Vec::new(),
@@ -182,6 +185,10 @@ impl Run {
         } = step;
         let volume = workload.volume();
         let node = format!("h{}", host + 1);
+        if matches!(action, Rejoin | Promote | Demote | RestoreCluster | Recover) {
+            self.check_tampered_disks()?;
+            self.disks.saved = None;
+        }
         match action {
             Deploy => self.deploy(workload),
             Update => self.command(&workload.update()).map(drop),
@@ -298,6 +305,15 @@ impl Run {
             BackUpCluster => self.back_up_cluster(),
             RestoreCluster => self.restore_cluster(),
             Recover => self.recover(),
+
+            PromoteAll => self.promote_all(),
+            WriteConfig => self.write_config(host),
+            SaveDisks => self.save_disks(),
+            LoseLog => self.tamper(host, Tampering::LoseLog),
+            TruncateLog => self.tamper(host, Tampering::TruncateLog),
+            PutDiskBack => self.tamper(host, Tampering::PutBack),
+            PutMajorityBack => self.put_majority_back(),
+            RunClone => self.run_clone(),
 
             InstallPrograms => self.install_programs(),
             Upgrade => self.upgrade("./next"),
@@ -592,6 +608,13 @@ impl Run {
         self.repair(|(fault, host)| host == 0 && fault != Fault::FullVolumeDisk)?;
         self.cluster.restore()?.ok().context(Violation::Refused)?;
         self.has_succeeded = true;
+        self.disks.acknowledged.clear();
+        self.return_models_to(&backup);
+        Ok(())
+    }
+
+    /// Records that the cluster's state is again the one that `backup` describes.
+    pub(super) fn return_models_to(&mut self, backup: &BTreeMap<Workload, Model>) {
         self.builds.forget_outcomes();
         for (workload, model) in &mut self.models {
             let saved = backup.get(workload).cloned().unwrap_or_default();
@@ -608,7 +631,6 @@ impl Run {
             model.may_wait = true;
         }
         self.is_undisturbed = false;
-        Ok(())
     }
 
     fn recover(&mut self) -> Result<()> {

@@ -133,6 +133,16 @@ actions! {
     RestoreCluster: Cluster, 6;
     Recover: Cluster, 1;
 
+    /// These concern the managers' disks; see [`disks`](super::disks).
+    PromoteAll: Cluster, 6;
+    WriteConfig: Host, 24;
+    SaveDisks: Cluster, 8;
+    LoseLog: Host, 12;
+    TruncateLog: Host, 6;
+    PutDiskBack: Host, 8;
+    PutMajorityBack: Cluster, 10;
+    RunClone: Cluster, 4;
+
     /// Only scripts have these, and this one before the others.
     InstallPrograms: Cluster, 0;
     Upgrade: Cluster, 0;
@@ -248,7 +258,7 @@ impl Action {
     /// fifth has scheduled backups, which take restic several seconds each. Every third has builds.
     /// Every fourth has faults of the network, and on real engines, which have a data path, all do.
     /// Every sixth has overlapping deployments. Every seventh has renames, shared volumes, rarer bad
-    /// releases and damaged bridges.
+    /// releases and damaged bridges. Every eleventh changes the managers' disks.
     const fn is_allowed(self, seed: u64, engine: Engine) -> bool {
         use Action::*;
         match self {
@@ -259,6 +269,10 @@ impl Action {
             | RunBackup | RestoreBackup | RestoreFirstBackup => seed.is_multiple_of(5),
             BuildGood | BuildTwice | BuildFailing | BuildCrashing | RollBackStack | PruneImages => {
                 seed.is_multiple_of(3)
+            }
+            PromoteAll | WriteConfig | SaveDisks | LoseLog | TruncateLog | PutDiskBack
+            | PutMajorityBack | RunClone => {
+                matches!(engine, Engine::Fake) && seed.is_multiple_of(11)
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
@@ -294,6 +308,11 @@ impl Action {
                 | RollBackStack
                 | Cut
                 | Freeze
+                | PromoteAll
+                | WriteConfig
+                | SaveDisks
+                | LoseLog
+                | PutMajorityBack
         )
     }
 }

@@ -73,8 +73,22 @@ pub(crate) struct DialParams {
     pub(crate) deadline: Duration,
 }
 
-/// Tries each address that `address` resolves to, until one responds.
+/// Dials the expected node where it is known to be, which is usually `address`.
 pub(crate) async fn dial(
+    shared: &Arc<Shared>,
+    address: &Address,
+    params: DialParams,
+) -> Result<Connection, DialError> {
+    let local = local_address(shared, &params.expect).filter(|_| !is_loopback(address));
+    let actual = local.map(Address::from).or_else(|| match &params.expect {
+        Expect::Node(node) => shared.moves.address_of(node),
+        Expect::Manager | Expect::PinnedManager(_) => None,
+    });
+    dial_exactly(shared, actual.as_ref().unwrap_or(address), params).await
+}
+
+/// Tries each address that `address` resolves to, until one responds.
+pub(crate) async fn dial_exactly(
     shared: &Arc<Shared>,
     address: &Address,
     params: DialParams,
@@ -84,13 +98,10 @@ pub(crate) async fn dial(
         address: address.to_string(),
         reason,
     };
-    let candidates = match local_address(shared, &params.expect).filter(|_| !is_loopback(address)) {
-        Some(local) => vec![local],
-        None => timeout_at(until, address.resolve())
-            .await
-            .map_err(|_| unreachable("timed out resolving the host name".to_owned()))?
-            .map_err(unreachable)?,
-    };
+    let candidates = timeout_at(until, address.resolve())
+        .await
+        .map_err(|_| unreachable("timed out resolving the host name".to_owned()))?
+        .map_err(unreachable)?;
     let mut last = DialError::Closed;
     for (tried, &candidate) in candidates.iter().enumerate() {
         let left = until.saturating_duration_since(Instant::now());

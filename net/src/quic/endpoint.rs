@@ -20,9 +20,10 @@ use super::address::Address;
 use super::connection::Connection;
 use super::connection::Registry;
 use super::credentials::Credentials;
-use super::dial::{DialError, DialParams, dial};
+use super::dial::{DialError, DialParams, dial, dial_exactly};
 use super::handshake_limit::SharedLimiter;
 use super::limits::Limits;
+use super::moves::Moves;
 use super::refusal::{Refusal, RefusalCode};
 use super::reset;
 use super::router::{Access, Admission, Router, check_access};
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     /// Cancelled to drop the handlers that are still running.
     pub(crate) killed: CancellationToken,
     pub(crate) counters: Counters,
+    pub(crate) moves: Moves,
     admission: ArcSwapOption<Hook>,
     accepting: AtomicBool,
 }
@@ -145,6 +147,7 @@ impl Endpoint {
             stopping: CancellationToken::new(),
             killed: CancellationToken::new(),
             counters: Counters::default(),
+            moves: Moves::default(),
             admission: ArcSwapOption::empty(),
             accepting: AtomicBool::new(false),
         };
@@ -253,6 +256,27 @@ impl Endpoint {
     ) -> Result<Connection, DialError> {
         let expect = Expect::Node(expect.to_owned());
         self.dial(address.into(), expect, alpn, deadline).await
+    }
+
+    /// Like [`Self::connect`], to whichever host has the identity `expect` at this very address. That
+    /// may be a clone of this node.
+    pub async fn connect_exactly(
+        &self,
+        address: impl Into<Address>,
+        expect: &str,
+        alpn: &'static str,
+        deadline: Duration,
+    ) -> Result<Connection, DialError> {
+        let params = DialParams {
+            expect: Expect::Node(expect.to_owned()),
+            alpn,
+            deadline,
+        };
+        dial_exactly(self.shared(), &address.into(), params).await
+    }
+
+    pub fn moves(&self) -> &Moves {
+        &self.shared().moves
     }
 
     /// Connects to any manager of this cluster, when only its address is known.

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use super::record::Location;
 use crate::disk::DiskFile;
-use crate::types::{Entry, LogId, Payload, Vote};
+use crate::integrity::Fit;
+use crate::types::{Entry, LeaderId, LogId, Payload, Vote};
 
 /// The log's content, including changes that have not reached the disk yet.
 #[derive(Debug)]
@@ -92,6 +93,49 @@ impl Index {
 
     pub(super) fn last_id(&self) -> Option<LogId> {
         self.slots.back().map(|slot| slot.id).or(self.purged)
+    }
+
+    fn id_at(&self, index: u64) -> Option<LogId> {
+        let position = index.checked_sub(self.first);
+        let slot = position.and_then(|position| self.slots.get(position as usize));
+        let purged = self.purged.filter(|id| id.index == index);
+        slot.map(|slot| slot.id).or(purged)
+    }
+
+    /// Compares consecutive entries of a leader's log with the committed entries of this one.
+    pub(super) fn fit(&self, leader: LeaderId, ids: impl Iterator<Item = LogId>) -> Fit {
+        let Some(committed) = self.committed.max(self.purged) else {
+            return Fit::Consistent;
+        };
+        if leader < committed.leader_id {
+            return Fit::Outdated;
+        }
+        // A replaced leader may lack an entry that a successor has committed. Consensus refuses it.
+        if self.vote.is_some_and(|vote| leader < vote.leader_id) {
+            return Fit::Consistent;
+        }
+        // While a snapshot is being installed, the entries before it may be uncommitted ones.
+        let is_prefix_committed = self.id_at(committed.index) == Some(committed);
+        // Leaders only increase along a log.
+        let is_out_of_order = |id: LogId, own: LogId| id.cmp(&own) != id.index.cmp(&own.index);
+        for id in ids {
+            let is_committed = id.index <= committed.index;
+            let own = self
+                .id_at(id.index)
+                .filter(|_| is_committed && is_prefix_committed);
+            let anchors = [Some(committed), self.purged, own];
+            if anchors
+                .into_iter()
+                .flatten()
+                .any(|own| is_out_of_order(id, own))
+            {
+                return Fit::Conflicting;
+            }
+            if !is_committed {
+                break;
+            }
+        }
+        Fit::Consistent
     }
 
     fn next_index(&self) -> u64 {

@@ -37,11 +37,12 @@ pub use self::stats::LogStats;
 use self::writer::{Command, RecoveredEnd, Writer};
 use crate::disk::DiskPath;
 use crate::error::StartError;
+use crate::integrity::Fit;
 use crate::seal::Sealing;
 use crate::store_dir::at;
 use crate::threads::{Worker, blocking};
 use crate::timing::FlushTimes;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 
 /// Size of the payload cache, which serves followers that are nearly up to date.
 const CACHE_BYTES: usize = 32 << 20;
@@ -299,6 +300,11 @@ impl RaftLogReader<TypeConfig> for LogReader {
 }
 
 impl LogReader {
+    /// See [`Index::fit`].
+    pub(crate) fn fit(&self, leader: LeaderId, ids: impl Iterator<Item = LogId>) -> Fit {
+        self.lock().fit(leader, ids)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Index> {
         self.index.lock().expect("index lock poisoned")
     }

@@ -60,6 +60,7 @@ impl MemoryTransport {
             id,
             dir: dir.join(id.to_string()),
             timing: RELAXED_TIMING,
+            has_joined: false,
             snapshot_every: 1000,
             keep_behind: 100,
             segment_bytes: 1 << 20,

@@ -1,7 +1,8 @@
 //! The hosts of a simulated cluster. Each has a disk, and a process that is restarted whenever it
 //! exits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use super::observer::{Event, Observer};
 use super::registers::Registers;
 use super::steps::{self, CONSENSUS, Process, WORLD};
 use crate::disk::{DiskPath, SimDisk, Volume};
-use crate::{Config, Member, MemberId, Raft, StartError, Timing};
+use crate::{Config, Integrity, Member, MemberId, Raft, StartError, Timing};
 
 pub(super) const TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(50),
@@ -36,10 +37,14 @@ pub(super) struct Cluster {
     pub(super) observer: Arc<Observer>,
     /// Whether clocks keep running while a host is paused. Leases are valid only if they do.
     pub(super) clocks_run_while_paused: bool,
+    /// Whether a log has been truncated on purpose, so that its member may refuse to start.
+    pub(super) may_be_damaged: AtomicBool,
     /// `None` for a host that was removed.
     machines: Mutex<BTreeMap<MemberId, Option<Machine>>>,
     /// The content that each disk is rolled back to when its process exits.
     rollback: Mutex<BTreeMap<MemberId, Volume>>,
+    /// The hosts that stay off once their processes have exited.
+    switched_off: Mutex<BTreeSet<MemberId>>,
     /// Adjusts the configuration of each process that starts.
     adjust: Mutex<fn(&mut Config<DiskPath>)>,
 }
@@ -56,8 +61,10 @@ impl Cluster {
             network: Network::new(observer.clone()),
             observer,
             clocks_run_while_paused,
+            may_be_damaged: AtomicBool::new(false),
             machines: Mutex::default(),
             rollback: Mutex::default(),
+            switched_off: Mutex::default(),
             adjust: Mutex::new(|_| {}),
         })
     }
@@ -143,6 +150,28 @@ impl Cluster {
         self.crash(id, 0);
     }
 
+    /// Crashes a host and keeps it off. Returns what its disk holds then.
+    pub(super) async fn switch_off(&self, id: MemberId) -> Option<Volume> {
+        self.switched_off.lock().unwrap().insert(id);
+        let machine = self.machine(id)?;
+        steps::kill(machine.process);
+        // A restart may have begun already.
+        while let Some(up) = self.network.find(id) {
+            steps::kill(up.process);
+            steps::pause(1..=2).await;
+        }
+        Some(self.machine(id)?.disk.volume())
+    }
+
+    /// Lets a host start again, with another content on its disk if one is given.
+    pub(super) fn switch_on(&self, id: MemberId, content: Option<Volume>) {
+        self.rollback
+            .lock()
+            .unwrap()
+            .extend(content.map(|it| (id, it)));
+        self.switched_off.lock().unwrap().remove(&id);
+    }
+
     /// Restarts a member's process whenever it exits, until the host is removed.
     async fn supervise(self: Arc<Self>, id: MemberId, running: oneshot::Sender<()>) {
         let mut disk = SimDisk::default();
@@ -152,10 +181,17 @@ impl Cluster {
             // The sender is dropped when the process exits.
             let _ = self.start(id, incarnation, &disk, running.take()).await;
             self.network.disconnect(id);
-            let rollback = self.rollback.lock().unwrap().remove(&id);
-            disk = rollback.map_or_else(|| self.disk_after_crash(&disk), SimDisk::holding);
+            disk = self.disk_after_crash(&disk);
             incarnation += 1;
             steps::pause(0..=DOWN_MS).await;
+            while self.switched_off.lock().unwrap().contains(&id) {
+                steps::pause(10..=10).await;
+            }
+            let replacement = self.rollback.lock().unwrap().remove(&id);
+            if let Some(content) = replacement {
+                self.observer.record(&Event::DiskReplaced { member: id });
+                disk = SimDisk::holding(content);
+            }
             if self.machine(id).is_none() {
                 return;
             }
@@ -221,9 +257,15 @@ impl Cluster {
         let view = registers.view();
         let transport = self.network.transport(id, incarnation);
         let mut config = config(id, &machine.disk);
+        config.has_joined = incarnation > 1;
         (*self.adjust.lock().unwrap())(&mut config);
-        let started = Raft::start(config, registers, transport).await;
-        let raft = started.map_err(format_start_error)?;
+        let raft = match Raft::start(config, registers, transport).await {
+            Err(StartError::Damaged { .. }) if self.may_be_damaged.load(Relaxed) => {
+                self.empty_disk(id);
+                return Ok(());
+            }
+            started => started.map_err(format_start_error)?,
+        };
         let vote = raft.consensus().with_raft_state(|state| *state.vote_ref());
         let leader = vote.await.map_err(|error| error.to_string())?.leader_id;
         self.observer.record(&Event::RecoveredVote {
@@ -241,16 +283,35 @@ impl Cluster {
             let _ = running.send(());
         }
         let mut status = raft.watch();
+        let mut integrities = raft.integrity();
         loop {
+            let integrity = *integrities.borrow_and_update();
+            self.observer.record(&Event::IntegrityChanged {
+                member: id,
+                integrity,
+            });
+            if integrity == Integrity::Diverged {
+                self.observer.record(&Event::Failed(Fault::Diverged));
+                self.empty_disk(id);
+                return Ok(());
+            }
             self.report_membership(id, &raft);
             let failed = status.borrow_and_update().failed.clone();
             if let Some(reason) = failed {
                 return Err(reason);
             }
-            if status.changed().await.is_err() {
-                return Ok(());
+            tokio::select! {
+                biased;
+                changed = status.changed() => if changed.is_err() { return Ok(()) },
+                Ok(()) = integrities.changed() => {}
             }
         }
+    }
+
+    /// Makes a member's next process start on an empty disk.
+    fn empty_disk(&self, id: MemberId) {
+        let empty = SimDisk::default().volume();
+        self.rollback.lock().unwrap().insert(id, empty);
     }
 
     /// Reports a member's committed membership to the invariant checker.
@@ -286,6 +347,7 @@ fn config(id: MemberId, disk: &SimDisk) -> Config<DiskPath> {
     Config {
         id,
         dir: disk.path("/raft"),
+        has_joined: false,
         timing: TIMING,
         snapshot_every: 30,
         keep_behind: 5,

@@ -20,7 +20,7 @@ use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 
 /// Runs `scenario` on a cluster of three that member 1 leads.
-fn simulate<F>(scenario: impl FnOnce(Arc<Cluster>) -> F + 'static)
+pub(super) fn simulate<F>(scenario: impl FnOnce(Arc<Cluster>) -> F + 'static)
 where
     F: Future<Output = Result<(), String>> + 'static,
 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rand::RngExt as _;
 use tokio::time::Instant;
 
+use super::admin::{Admin, Tampering};
 use super::cluster::{Cluster, JOIN_TIMEOUT, member};
 use super::network::{NetworkConditions, RunningMember};
 use super::observer::Event;
@@ -33,11 +34,16 @@ pub(super) enum Fault {
     MemberAdded,
     MemberRemoved,
     WhileQuiet,
+    DiskEmptied,
+    LogTruncated,
+    DiskRolledBack,
+    CloneRan,
+    Diverged,
 }
 
 impl Fault {
     /// All faults, with their labels for the summary table.
-    pub(super) const ALL: [(Self, &str); 18] = [
+    pub(super) const ALL: [(Self, &str); 23] = [
         (Self::Lost, "messages lost"),
         (Self::Delayed, "messages delayed"),
         (Self::Reordered, "messages overtaken by later ones"),
@@ -62,12 +68,18 @@ impl Fault {
         (Self::MemberAdded, "members added"),
         (Self::MemberRemoved, "members removed"),
         (Self::WhileQuiet, "faults that began under a quiet leader"),
+        (Self::DiskEmptied, "disks emptied"),
+        (Self::LogTruncated, "logs truncated"),
+        (Self::DiskRolledBack, "disks rolled back"),
+        (Self::CloneRan, "clones that ran in a member's place"),
+        (Self::Diverged, "members that diverged, and started again"),
     ];
 }
 
 /// Injects faults until the schedule ends. Those that are still active end by themselves soon
 /// afterwards.
-pub(super) async fn inject_faults(cluster: &Arc<Cluster>, schedule: Schedule) {
+pub(super) async fn inject_faults(cluster: &Arc<Cluster>, schedule: Schedule, disks: Tampering) {
+    let mut admin = Admin::new(cluster.clone(), disks);
     while schedule.is_running() {
         schedule.before_fault().await;
         let Some((id, up)) = choose(cluster) else {
@@ -76,6 +88,9 @@ pub(super) async fn inject_faults(cluster: &Arc<Cluster>, schedule: Schedule) {
         let running = cluster.network.up();
         if running.iter().any(|(_, up)| up.raft.is_quiet()) {
             count(cluster, Fault::WhileQuiet);
+        }
+        if admin.tamper(id).await {
+            continue;
         }
         match draw(|random| random.random_range(0..11)) {
             0 => cut_both_ways(cluster.clone()),
@@ -88,6 +103,7 @@ pub(super) async fn inject_faults(cluster: &Arc<Cluster>, schedule: Schedule) {
             7 => pause_process(cluster, &up),
             8 => restart(cluster, up),
             9 => move_leader(cluster, up),
+            _ if disks != Tampering::None => {}
             _ => steps::spawn_in(WORLD, CONSENSUS, change_members(cluster.clone(), up)),
         }
     }

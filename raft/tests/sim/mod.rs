@@ -6,14 +6,16 @@
 //! ([`SimDisk`](crate::disk::SimDisk)).
 //!
 //! - `scenario` runs one history: `faults` are injected while `clients` work, and then the cluster
-//!   must recover; `schedule` sets their pace;
+//!   must recover; `schedule` sets their pace; `admin` replaces disks;
 //! - `cluster` has the hosts, which crash and restart with what their disks kept; `registers` is
 //!   the replicated state machine;
 //! - `observer` receives all events and checks them against the `invariants`;
 //! - `runner` runs many histories and prints a summary;
 //! - `directed_tests` are scripted histories for cases that rarely occur by chance; `latency`,
-//!   `quiescence` and `disk_space` are those for adaptive timing, idle groups and compaction.
+//!   `quiescence`, `disk_space` and `lost_disks` are those for adaptive timing, idle groups,
+//!   compaction and replaced disks.
 
+mod admin;
 mod clients;
 mod cluster;
 mod directed_tests;
@@ -21,6 +23,7 @@ mod disk_space;
 mod faults;
 mod invariants;
 mod latency;
+mod lost_disks;
 mod network;
 mod observer;
 mod quiescence;

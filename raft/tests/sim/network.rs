@@ -47,6 +47,18 @@ pub(super) struct RunningMember {
     pub(super) view: View,
 }
 
+impl RunningMember {
+    /// Performs a linearizable read. Returns its index and all registers.
+    pub(super) async fn read(&self) -> Option<(u64, BTreeMap<u64, u64>)> {
+        let Self { raft, view, .. } = self.clone();
+        let read = steps::run_in_process(self.process, async move {
+            let index = raft.read_barrier_anywhere().await.ok()?;
+            Some((index, view.lock().unwrap().clone()))
+        });
+        read.await.flatten()
+    }
+}
+
 pub(super) struct Network {
     state: Mutex<State>,
     observer: Arc<Observer>,

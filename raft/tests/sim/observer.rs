@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::faults::Fault;
 use super::invariants::{self, Invariant};
 use super::steps;
-use crate::{CallKind, MemberId};
+use crate::{CallKind, Integrity, MemberId};
 
 /// A term and a candidate. Votes are ordered by this pair.
 pub(super) type Ballot = (u64, MemberId);
@@ -27,6 +27,14 @@ pub(super) enum Event<'a> {
     RecoveredVote {
         member: MemberId,
         vote: Ballot,
+    },
+    /// A member starts on another disk than the one that it left.
+    DiskReplaced {
+        member: MemberId,
+    },
+    IntegrityChanged {
+        member: MemberId,
+        integrity: Integrity,
     },
     /// A member granted its vote to a candidate.
     Voted {
@@ -91,9 +99,18 @@ struct ObserverState {
 
 impl Observer {
     pub(super) fn new(lines: Option<TraceLines>) -> Self {
+        Self::checking(invariants::all(), lines)
+    }
+
+    /// Creates an observer for histories in which Raft's guarantees cannot hold.
+    pub(super) fn without_invariants(lines: Option<TraceLines>) -> Self {
+        Self::checking(Vec::new(), lines)
+    }
+
+    fn checking(invariants: Vec<Box<dyn Invariant>>, lines: Option<TraceLines>) -> Self {
         Self(Mutex::new(ObserverState {
             began: Instant::now(),
-            invariants: invariants::all(),
+            invariants,
             faults: BTreeMap::new(),
             lines,
         }))

@@ -56,6 +56,8 @@ pub(super) fn hash_of_entry(term: u64, data: &[u8]) -> u64 {
 pub(super) struct Registers {
     member: MemberId,
     values: BTreeMap<u64, u64>,
+    /// A hash of all entries so far.
+    history: u64,
     view: View,
     observer: Arc<Observer>,
 }
@@ -65,6 +67,7 @@ impl Registers {
         Self {
             member,
             values: BTreeMap::new(),
+            history: 0,
             view: View::default(),
             observer,
         }
@@ -79,6 +82,7 @@ impl Machine for Registers {
     /// Replies with 1 if the register changed, else with 0.
     fn apply(&mut self, index: u64, term: u64, data: &[u8]) -> io::Result<Bytes> {
         let change = Change::decode(data)?;
+        self.history = hash(&(self.history, index, data));
         let current = self.values.get(&change.register).copied();
         let is_applied = change.from.is_none() || change.from == current;
         if change.register == CLEAR {
@@ -104,18 +108,27 @@ impl Machine for Registers {
         });
     }
 
+    fn fingerprint(&self) -> Option<u64> {
+        Some(self.history)
+    }
+
     fn snapshot(&self) -> Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send> {
         let values = self.values.clone();
+        let history = self.history;
         Box::new(move || {
             let numbers = values
                 .iter()
                 .flat_map(|(register, value)| [*register, *value]);
-            Ok(numbers.flat_map(u64::to_le_bytes).collect())
+            Ok(numbers
+                .chain([history])
+                .flat_map(u64::to_le_bytes)
+                .collect())
         })
     }
 
     fn restore(&mut self, _: u64, bytes: &[u8]) -> io::Result<()> {
-        let numbers = numbers(bytes)?;
+        let mut numbers = numbers(bytes)?;
+        self.history = numbers.pop().unwrap_or_default();
         let pairs = numbers.chunks(2).map(|pair| (pair[0], pair[1]));
         self.values = pairs.collect();
         Ok(())

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use tokio::time::{Instant, timeout};
 
+use super::admin::Tampering;
 use super::clients::{Client, REGISTERS, RegisterHistories};
 use super::cluster::Cluster;
 use super::faults::{self, Fault};
@@ -17,6 +18,7 @@ use super::observer::{Event, Observer, TraceLines};
 use super::registers::Change;
 use super::schedule::Schedule;
 use super::steps::{self, WORLD, draw, pause};
+use crate::Integrity;
 
 /// Deadline for recovery after the faults stop.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
@@ -41,7 +43,15 @@ pub(super) fn simulate(seed: u64, lines: Option<TraceLines>) -> Result<Report, S
 
 async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
     let began = Instant::now();
-    let observer = Arc::new(Observer::new(lines));
+    let tampering = match draw(|random| random.random_range(0..6)) {
+        0 => Tampering::Safe,
+        1 => Tampering::Reckless,
+        _ => Tampering::None,
+    };
+    let observer = Arc::new(match tampering {
+        Tampering::Reckless => Observer::without_invariants(lines),
+        Tampering::Safe | Tampering::None => Observer::new(lines),
+    });
     let cluster = Cluster::new(observer.clone(), draw(|random| random.random_ratio(3, 4)));
     let size = if draw(|random| random.random_ratio(1, 4)) {
         5
@@ -65,12 +75,17 @@ async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
         steps::run_in_process(WORLD, client.work(schedule))
     });
     let clients: Vec<_> = clients.collect();
-    faults::inject_faults(&cluster, schedule).await;
+    faults::inject_faults(&cluster, schedule, tampering).await;
     cluster.network.heal();
     cluster.network.set_conditions(NetworkConditions::HEALTHY);
-    heal(&cluster).await?;
+    if tampering != Tampering::Reckless {
+        heal(&cluster).await?;
+    }
     for client in clients {
         client.await;
+    }
+    if tampering == Tampering::Reckless {
+        agree_or_alert(&cluster).await?;
     }
     let histories = mem::take(&mut *histories.lock().unwrap());
     for (register, history) in &histories {
@@ -104,6 +119,38 @@ async fn heal(cluster: &Cluster) -> Result<(), String> {
             ));
         }
         pause(50..=100).await;
+    }
+}
+
+/// Checks that the members that answer reads agree, and that the cluster recovers unless a member
+/// reports why it cannot.
+async fn agree_or_alert(cluster: &Cluster) -> Result<(), String> {
+    // Proposals that have timed out may still be committed, and hosts restart.
+    pause(5_000..=5_000).await;
+    let deadline = Instant::now() + RECOVERY_DEADLINE / 3;
+    loop {
+        let recovered = check_recovered(cluster).await;
+        let mut answers = BTreeMap::new();
+        for (id, up) in cluster.network.up() {
+            if let Some((index, registers)) = up.read().await {
+                let (other, first) = answers.entry(index).or_insert((id, registers.clone()));
+                if *first != registers {
+                    return Err(format!(
+                        "members {other} and {id} answer differently at {index}"
+                    ));
+                }
+            }
+        }
+        let mut running = cluster.network.up().into_iter();
+        let has_alert = running.any(|(_, up)| *up.raft.integrity().borrow() != Integrity::Intact);
+        match recovered {
+            Ok(()) if !has_alert => return Ok(()),
+            _ if Instant::now() < deadline => pause(500..=500).await,
+            _ if has_alert => return Ok(()),
+            recovered => {
+                return recovered.map_err(|why| format!("no member has an alert, but {why}"));
+            }
+        }
     }
 }
 

@@ -38,6 +38,16 @@ kinds! {
         "Too few managers are reachable, so the cluster accepts no changes. Running tasks are not affected."
     QUORUM_AT_RISK   "quorum-at-risk"   Critical 30     30
         "Some managers are unreachable, and one more failure would lose the quorum."
+    MANAGERS_DISAGREE "managers-disagree" Critical 0    0
+        "A manager's history differs from its leader's, so it serves nothing."
+    CHANGES_LOST     "changes-lost"     Critical 0      0
+        "In the last day, a node has shown that the managers went back in time and lost acknowledged changes."
+    MANAGER_DIVERGED "manager-diverged" Warning  0      0
+        "A manager's state differed from the majority's. It has caught up, and keeps its old log."
+    MANAGER_CATCHING_UP "manager-catching-up" Warning 60 0
+        "A manager's disk has lost entries, so it does not count for the quorum."
+    NODE_OUT_OF_STEP "node-out-of-step" Warning  10     10
+        "A node refuses or does not apply its tasks, or another host has a copy of its disk."
     DISK_FULL        "disk-full"        Critical 0      10
         "Too many managers have nearly full disks, so changes that need disk space are rejected."
     LOOP_FAILING     "loop-failing"     Critical 10     30

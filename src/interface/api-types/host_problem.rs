@@ -2,7 +2,7 @@
 
 use crate::alert_kind::{
     CLOCK_OFF, DISK_FILLING, DISK_PRESSURE, ENGINE_DOWN, KEY_EXPOSED, Kind, LOOP_FAILING,
-    MEMORY_PRESSURE, NETWORK_CONFLICT, NETWORK_FAULT, PROXY_FAILING,
+    MANAGER_DIVERGED, MEMORY_PRESSURE, NETWORK_CONFLICT, NETWORK_FAULT, PROXY_FAILING,
 };
 use swarmr_spec::Nanos;
 use swarmr_state::Node;
@@ -83,7 +83,14 @@ pub fn others(node: &Node) -> Vec<HostProblem> {
         ),
         next: "move it to another location",
     });
-    shortage.into_iter().chain(keys).collect()
+    let diverged = condition.diverged_log.iter().map(|path| HostProblem {
+        kind: MANAGER_DIVERGED,
+        what: format!(
+            "its state differed from the other managers', so it took theirs, and keeps its old log in {path}"
+        ),
+        next: "repeat the changes that the audit log there has and the cluster lacks, then delete that directory",
+    });
+    shortage.into_iter().chain(keys).chain(diverged).collect()
 }
 
 /// Merges a node's failing activities, because an alert is identified by its kind and its node.

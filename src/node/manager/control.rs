@@ -11,9 +11,9 @@ use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::{NodeState, NodeStatus};
 use swarmr_state::objects::standalone::NAME_BYTES_MAX;
 
-use crate::authority;
 use crate::returning::hexadecimal;
 use crate::store::{LocalProposeError, Proposal, Store};
+use crate::{authority, state_check};
 
 /// Time limit for moving tasks one at a time off a host that is shutting down. Users will not wait
 /// much longer for a reboot.
@@ -48,7 +48,21 @@ pub(crate) async fn answer(
                 "the request exceeds the limits for container attachments".to_owned(),
             )
         }
-        ControlRequest::IsMember { raft_id } => is_member(store, from, raft_id).await,
+        ControlRequest::IsMember { raft_id } => match member_ids(store, from).await {
+            Some(ids) => ControlResponse::Member(ids.contains(&raft_id)),
+            None => not_leader(store),
+        },
+        ControlRequest::MemberId => match member_ids(store, from).await {
+            Some(ids) => ControlResponse::MemberId(ids.into_iter().max()),
+            None => not_leader(store),
+        },
+        ControlRequest::StateDigest { index } => {
+            ControlResponse::StateDigest(state_check::digest_at(store, index).await)
+        }
+        ControlRequest::Diverged => {
+            store.raft().mark_diverged();
+            ControlResponse::Done
+        }
         ControlRequest::HandOver { to } => match store.transfer_local_leadership(to).await {
             Ok(()) => ControlResponse::Done,
             Err(error) => ControlResponse::Refused(format!("{error:#}")),
@@ -82,6 +96,7 @@ pub(crate) async fn answer(
         | ControlRequest::Superseded { .. }
         | ControlRequest::Start
         | ControlRequest::FindMe { .. }
+        | ControlRequest::Moved { .. }
         | ControlRequest::HasTwin { .. } => ControlResponse::Refused(
             "this request is handled by the node, not by its manager".to_owned(),
         ),
@@ -143,14 +158,13 @@ fn not_leader(store: &Store) -> ControlResponse {
     }
 }
 
-async fn is_member(store: &Store, from: NodeId, raft_id: u64) -> ControlResponse {
-    if store.raft().read_barrier().await.is_err() {
-        return not_leader(store);
-    }
+/// Returns the IDs under which a node is in the Raft group, if this manager leads it with a quorum.
+async fn member_ids(store: &Store, node: NodeId) -> Option<Vec<u64>> {
+    store.raft().read_barrier().await.ok()?;
     let status = store.status();
-    let from = from.to_string();
-    let mut all = status.members.iter().chain(&status.learners);
-    ControlResponse::Member(all.any(|member| member.id == raft_id && member.label == from))
+    let label = node.to_string();
+    let all = status.members.iter().chain(&status.learners);
+    Some(all.filter(|it| it.label == label).map(|it| it.id).collect())
 }
 
 async fn renew(store: &Store, from: NodeId, csr_pem: &str) -> ControlResponse {

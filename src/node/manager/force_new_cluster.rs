@@ -18,6 +18,10 @@ pub enum RecoveryError {
     Disk(#[from] StartError),
     #[error("cannot load the cluster state: {0}")]
     State(String),
+    #[error(
+        "this manager has lost its log: run this command on a manager that has one, or restore a backup"
+    )]
+    NoLog,
 }
 
 /// The source of the state.
@@ -47,6 +51,9 @@ pub fn begin(
             Position { term, index }
         }
     };
+    if found.index == 0 {
+        return Err(RecoveryError::NoLog);
+    }
     // Derive the recovery epoch from the clock. The same state may have been recovered before, and
     // nodes never follow an epoch that is older than one they have seen.
     let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or(0);

@@ -14,12 +14,14 @@ use swarmr_protocol::join::{AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequ
 use swarmr_spec::{NodeId, OperationId};
 use swarmr_state::command::{AddNode, Op};
 use swarmr_state::encoding::codec;
+use swarmr_state::objects::certificate::NodeCertificate;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::{Origin, Reply, State};
 use tokio::time::Instant;
 
 use crate::authority::{self, TokenGrant};
 use crate::peers::{PeerCallError, ask};
+use crate::returning::hexadecimal;
 use crate::store::Store;
 
 /// Maximum number of nodes, including those that are down.
@@ -33,7 +35,7 @@ const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 const PING_DEADLINE: Duration = Duration::from_secs(8);
 /// Lifetime of a node's first certificate. Any client that presents a token gets one, even if it
 /// never completes the join, so the certificate must not outlive the token by much. An admitted
-/// node renews it before it expires.
+/// node exchanges it before its join ends.
 const FIRST_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(600);
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
@@ -196,6 +198,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         // Omit the node's tunnel keys here. They are validated after the node is admitted.
         description: NodeDescription {
             tunnel: None,
+            certificate: lasting_certificate(store, peer),
             ..request.description
         },
     };
@@ -221,6 +224,19 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         }
         Err(error) => AdmitReply::Refused(error.to_string()),
     }
+}
+
+/// Describes the certificate that the node is about to get, in case it is switched off before it can
+/// report that.
+fn lasting_certificate(store: &Store, peer: &Peer) -> Option<NodeCertificate> {
+    let state = store.state();
+    let cluster = state.cluster()?;
+    Some(NodeCertificate {
+        since: cluster.certificates_since,
+        expires_at: store.now() + cluster.certificate_life(),
+        key: hexadecimal(peer.key.as_ref()?),
+        trouble: String::new(),
+    })
 }
 
 /// Pings a joining node on a connection of its own. The shared pool abandons a dial after a second,

@@ -12,6 +12,7 @@
 //! | `leader::autopilot` | one term     | changes roles when managers are chosen automatically    |
 //! | `leader::reporter`  | one term     | proposes the agents' status reports in batches          |
 //! | `leader::scaling`   | one term     | changes the replica counts of autoscaled services       |
+//! | `state_check`       | one term     | compares the managers' states                           |
 //! | `disk_pressure`     | one term     | transfers leadership when the disk is nearly full       |
 //! | `session`           | a connection | serves an agent's session                               |
 //! | `join`, `control`   | a connection | serves joins, and other managers' proposals and reads   |
@@ -34,6 +35,7 @@ pub mod peers;
 mod publisher;
 pub mod returning;
 mod session;
+mod state_check;
 mod state_machine;
 mod store;
 mod transport;
@@ -88,6 +90,8 @@ pub struct ManagerConfig {
     pub raft_id: u64,
     /// Directory for the log and the snapshots.
     pub dir: PathBuf,
+    /// See [`Config::has_joined`].
+    pub has_joined: bool,
     pub timing: Timing,
     /// Generates random bits for IDs.
     pub fresh_id: fn() -> u128,
@@ -138,6 +142,7 @@ impl Manager {
         let raft_config = Config {
             id: config.raft_id,
             dir: config.dir.clone(),
+            has_joined: config.has_joined,
             timing: config.timing,
             snapshot_every: SNAPSHOT_EVERY,
             keep_behind: TRAILING_LOG_ENTRIES,

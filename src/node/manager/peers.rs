@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::error_chain;
-use swarmr_net::quic::{Endpoint, Pool, call};
+use swarmr_net::quic::{Connection, DialError, Endpoint, Pool, call};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::{ANSWER_BYTES_MAX, ARCHIVE, CONTROL, ENGINE};
 use swarmr_spec::NodeId;
@@ -58,17 +58,39 @@ pub async fn start_of(
     addr: &str,
     deadline: Duration,
 ) -> Option<u64> {
-    let control_request = ControlRequest::Start.encode().ok()?;
     let id = node.to_string();
-    let response = async {
-        let connection = endpoint.connect(addr, &id, CONTROL, deadline).await.ok()?;
-        let reply = call(&connection, control_request, deadline, ANSWER_BYTES_MAX).await;
-        ControlResponse::decode(&reply.ok()?).ok()
-    };
-    match timeout(deadline, response).await {
-        Ok(Some(ControlResponse::Start(start))) => Some(start),
+    let connecting = endpoint.connect(addr, &id, CONTROL, deadline);
+    match ask_once(connecting, &ControlRequest::Start, deadline).await? {
+        ControlResponse::Start(start) => Some(start),
         _ => None,
     }
+}
+
+/// Sends a request to whichever host has the identity of `node` at exactly `addr`.
+pub async fn ask_host(
+    endpoint: &Endpoint,
+    node: NodeId,
+    addr: &str,
+    request: &ControlRequest,
+    deadline: Duration,
+) -> Option<ControlResponse> {
+    let id = node.to_string();
+    let connecting = endpoint.connect_exactly(addr, &id, CONTROL, deadline);
+    ask_once(connecting, request, deadline).await
+}
+
+async fn ask_once(
+    connecting: impl Future<Output = Result<Connection, DialError>>,
+    request: &ControlRequest,
+    deadline: Duration,
+) -> Option<ControlResponse> {
+    let request = request.encode().ok()?;
+    let response = async {
+        let connection = connecting.await.ok()?;
+        let reply = call(&connection, request, deadline, ANSWER_BYTES_MAX).await;
+        ControlResponse::decode(&reply.ok()?).ok()
+    };
+    timeout(deadline, response).await.ok()?
 }
 
 /// Drops the connections for users' requests to a node whose daemon has restarted. If it was

@@ -11,6 +11,7 @@ use swarmr_raft::{Machine, SnapshotEncoder};
 use swarmr_state::encoding::codec;
 use swarmr_state::{Command, State};
 use tokio::sync::watch;
+use twox_hash::XxHash3_128;
 
 use crate::history::History;
 use crate::publisher::Publisher;
@@ -73,7 +74,7 @@ impl StateMachine {
 impl Machine for StateMachine {
     /// Applies one log entry. The leader proposes only entries that all managers understand. A
     /// manager that still cannot decode one stops, because its state would diverge.
-    fn apply(&mut self, index: u64, _term: u64, data: &[u8]) -> io::Result<Bytes> {
+    fn apply(&mut self, index: u64, term: u64, data: &[u8]) -> io::Result<Bytes> {
         let command = codec::decode::<Command>(data).map_err(|error| {
             let why = error_chain(&error);
             fatal_error(format!(
@@ -82,6 +83,8 @@ impl Machine for StateMachine {
         })?;
         let reply = self.state.apply(index, command);
         self.state.check_level().map_err(fatal_error)?;
+        let hash = |previous: u64| XxHash3_128::oneshot_with_seed(previous ^ index, data) as u64;
+        self.state.record_entry(term, hash);
         self.record(data.len());
         codec::encode(&reply).map(Bytes::from).map_err(fatal_error)
     }
@@ -92,6 +95,10 @@ impl Machine for StateMachine {
             .clone()
             .unwrap_or_else(|| Arc::new(self.state.clone()));
         self.published.publish(state, Instant::now());
+    }
+
+    fn fingerprint(&self) -> Option<u64> {
+        self.state.fingerprint()
     }
 
     fn snapshot(&self) -> Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send> {

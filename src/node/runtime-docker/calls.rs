@@ -55,6 +55,34 @@ const BEING_REMOVED: &str = "is already in progress";
 const REMOVAL_WAIT: Duration = Duration::from_millis(100);
 const REMOVAL_WAITS_MAX: u32 = 100;
 
+impl Docker {
+    async fn remove_container(
+        &self,
+        container: &str,
+        with_volumes: bool,
+    ) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let mut waits = 0;
+        loop {
+            let options = RemoveContainerOptionsBuilder::default()
+                .v(with_volumes)
+                .build();
+            let removed = client.bollard.remove_container(container, Some(options));
+            match (removed.await).map_err(|error| runtime_error(Call::Container, error)) {
+                // The removals of a task and of its volume both remove the task's containers.
+                Err(RuntimeError::Refused(why))
+                    if why.contains(BEING_REMOVED) && waits < REMOVAL_WAITS_MAX =>
+                {
+                    waits += 1;
+                    sleep(REMOVAL_WAIT).await;
+                }
+                Err(RuntimeError::NoSuchContainer(_)) if waits > 0 => return Ok(()),
+                result => return result,
+            }
+        }
+    }
+}
+
 #[async_trait]
 impl Runtime for Docker {
     async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
@@ -182,23 +210,11 @@ impl Runtime for Docker {
     }
 
     async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
-        let client = self.client().await?;
-        let mut waits = 0;
-        loop {
-            let options = RemoveContainerOptionsBuilder::default().v(true).build();
-            let removed = client.bollard.remove_container(container, Some(options));
-            match (removed.await).map_err(|error| runtime_error(Call::Container, error)) {
-                // The removals of a task and of its volume both remove the task's containers.
-                Err(RuntimeError::Refused(why))
-                    if why.contains(BEING_REMOVED) && waits < REMOVAL_WAITS_MAX =>
-                {
-                    waits += 1;
-                    sleep(REMOVAL_WAIT).await;
-                }
-                Err(RuntimeError::NoSuchContainer(_)) if waits > 0 => return Ok(()),
-                result => return result,
-            }
-        }
+        self.remove_container(container, true).await
+    }
+
+    async fn remove_keeping_volumes(&self, container: &str) -> Result<(), RuntimeError> {
+        self.remove_container(container, false).await
     }
 
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {

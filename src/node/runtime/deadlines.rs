@@ -196,6 +196,11 @@ impl Runtime for Bounded {
         .await
     }
 
+    async fn remove_keeping_volumes(&self, container: &str) -> Result<(), RuntimeError> {
+        let removal = self.inner.remove_keeping_volumes(container);
+        within("remove container", self.deadlines.change, removal).await
+    }
+
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
         within(
             "inspect container",

@@ -124,6 +124,9 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Removes a stopped container with its anonymous volumes.
     async fn remove(&self, container: &str) -> Result<(), RuntimeError>;
 
+    /// Like [`remove`](Self::remove), but leaves the anonymous volumes on the engine.
+    async fn remove_keeping_volumes(&self, container: &str) -> Result<(), RuntimeError>;
+
     /// Inspects a container by ID or name. Returns `None` if it does not exist.
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
 

@@ -224,6 +224,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::Report(_)
         | Op::Plan(_)
         | Op::Recover(_)
+        | Op::NoteRewind { .. }
         | Op::FormerManagerTold { .. }
         | Op::RaiseLevel(_)
         | Op::NoteRefusals(_)

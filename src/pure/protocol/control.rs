@@ -109,6 +109,17 @@ pub enum ControlRequest {
     /// From a node that is about to leave to a manager: copy the images that only the sender has to
     /// other nodes, and list those that would still be lost.
     HandOverImages,
+    /// From a manager that is no longer at its recorded address: find the daemon with this start ID
+    /// at `addr` instead, and list the other managers that have moved.
+    Moved { start: u64, addr: String },
+    /// From a manager: return the ID that the Raft group has for the sender. Only the leader can
+    /// answer.
+    MemberId,
+    /// From the leader to a manager: return a hash of the state at this log index, unless it has
+    /// moved on.
+    StateDigest { index: u64 },
+    /// From the leader to a manager: its state differs from the majority's.
+    Diverged,
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -157,6 +168,10 @@ pub enum ControlResponse {
     RetainedLogPart(Bytes),
     Upgrade(Box<UpgradeReport>),
     StrandedImages(Vec<StrandedImage>),
+    /// The managers that answer at another address than their recorded one.
+    Moves(Vec<ManagerAddr>),
+    MemberId(Option<u64>),
+    StateDigest(Option<u64>),
 }
 
 /// The result of probing a node at its recorded address.

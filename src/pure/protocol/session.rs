@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use swarmr_spec::TaskId;
-use swarmr_spec::{ServiceId, Timestamp};
+use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 use swarmr_state::assignment::{Assignment, ManagerAddr, Stamp, TableVersion};
 use swarmr_state::command::TaskReport;
-use swarmr_state::encoding::codec;
+use swarmr_state::objects::history::Position;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::protection::ProtectionReport;
 use swarmr_state::objects::volume::TransferReport;
@@ -26,6 +25,11 @@ pub enum ToManager {
         /// presence.
         #[serde(default)]
         is_twin: bool,
+        /// The tables that the agent has from its previous session.
+        #[serde(default)]
+        tables: Vec<TableVersion>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        held: Option<HeldAssignment>,
     },
     /// Shows that the agent is alive.
     Heartbeat,
@@ -53,52 +57,21 @@ pub enum ToManager {
     Protection(ProtectionReport),
 }
 
-/// The first message of a session: a [`ToManager::Hello`] with a further field, which older leaders
-/// ignore. It is a type of its own because a released variant cannot gain a field.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Opening {
-    Hello {
-        addr: String,
-        description: NodeDescription,
-        applied: Stamp,
-        #[serde(default)]
-        is_twin: bool,
-        /// The tables that the agent has from its previous session.
-        #[serde(default)]
-        tables: Vec<TableVersion>,
-    },
+/// Where the assignment that a node follows came from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldAssignment {
+    pub stamp: Stamp,
+    pub position: Position,
+    pub managers: Vec<NodeId>,
 }
 
-/// A session's first frame, as the leader reads it.
-#[derive(Debug)]
-pub struct FirstMessage {
-    pub message: ToManager,
-    /// The tables that the agent has from its previous session.
-    pub tables: Vec<TableVersion>,
-}
-
-impl FirstMessage {
-    pub fn decode(frame: &[u8]) -> Option<Self> {
-        let Ok(Opening::Hello {
-            addr,
-            description,
-            applied,
-            is_twin,
-            tables,
-        }) = codec::decode(frame)
-        else {
-            return Some(Self {
-                message: codec::decode(frame).ok()?,
-                tables: Vec::new(),
-            });
-        };
-        let message = ToManager::Hello {
-            addr,
-            description,
-            applied,
-            is_twin,
-        };
-        Some(Self { message, tables })
+impl HeldAssignment {
+    pub fn of(assignment: &Assignment) -> Self {
+        Self {
+            stamp: assignment.stamp,
+            position: assignment.trust.position(),
+            managers: assignment.managers.iter().map(|it| it.node).collect(),
+        }
     }
 }
 
@@ -205,40 +178,12 @@ pub fn report_weight(report: &TaskReport) -> usize {
 #[cfg(test)]
 mod tests {
     use swarmr_spec::extension::ContainerRole;
-    use swarmr_spec::{NodeId, TaskId};
+    use swarmr_state::encoding::codec;
     use swarmr_state::objects::task::{
         ContainerPhase, ContainerReport, ContainerStatus, PreviousContainer, TaskDetail, TaskState,
     };
 
     use super::*;
-
-    #[test]
-    fn an_opening_and_a_plain_hello_are_read_as_each_other() {
-        let tables = vec![TableVersion {
-            network: None,
-            digest: [7; 32],
-        }];
-        let opening = Opening::Hello {
-            addr: "192.0.2.1:2377".to_owned(),
-            description: NodeDescription::default(),
-            applied: Stamp {
-                term: 2,
-                revision: 3,
-            },
-            is_twin: false,
-            tables: tables.clone(),
-        };
-        let frame = codec::encode(&opening).unwrap();
-        let first = FirstMessage::decode(&frame).unwrap();
-        assert_eq!(first.tables, tables);
-        let plain = codec::encode(&first.message).unwrap();
-        let by_older_leader: ToManager = codec::decode(&frame).unwrap();
-        assert_eq!(codec::encode(&by_older_leader).unwrap(), plain);
-
-        let from_older_agent = FirstMessage::decode(&plain).unwrap();
-        assert!(from_older_agent.tables.is_empty());
-        assert_eq!(codec::encode(&from_older_agent.message).unwrap(), plain);
-    }
 
     #[test]
     fn an_oversized_detail_is_kept_and_cut_down_to_its_weight() {

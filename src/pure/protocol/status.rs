@@ -73,6 +73,12 @@ pub struct Consensus {
     /// The time since which each node has been unreachable from this manager.
     #[serde(default)]
     pub missed_since: BTreeMap<NodeId, Timestamp>,
+    /// Managers that take no part until they have regained entries that their disks have lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub catching_up: Vec<NodeId>,
+    /// Managers that refuse a leader, because their histories differ.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disputing: Vec<NodeId>,
     pub last_log_index: u64,
     pub applied_index: u64,
 }

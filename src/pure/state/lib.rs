@@ -34,6 +34,7 @@ use swarmr_spec::{
 
 use self::objects::alert::AlertKey;
 use self::objects::drill::Drill;
+use self::objects::history::History;
 use self::objects::protection::{Destination, VolumeProtection};
 use self::objects::release::StackHistory;
 use self::objects::release_progress::StagedCommit;
@@ -146,8 +147,9 @@ pub struct State {
     /// Only the tasks that have any.
     task_metadata: Table<TaskId, TaskMetadata>,
     backed_up_at: Option<Timestamp>,
-    /// When the cluster was last restored or recovered at format level 4 or higher.
+    /// When the cluster was last restored, recovered or rewound, at format level 4 or higher.
     recovered_at: Option<Timestamp>,
+    history: History,
     trail: AuditLog,
     /// Nodes that are drained. This field and the following ones are indexes, which are rebuilt
     /// from the tables above and never stored.

@@ -102,6 +102,7 @@ impl Cluster {
             id,
             dir: root.join(format!("member-{id}")),
             timing: self.timing,
+            has_joined: false,
             snapshot_every: self.snapshot_every,
             keep_behind: self.keep_behind,
             segment_bytes: 64 << 10,

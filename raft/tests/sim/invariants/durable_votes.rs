@@ -19,6 +19,9 @@ impl Invariant for DurableVotes {
                 let votes = self.votes.entry(member).or_insert(vote);
                 *votes = vote.max(*votes);
             }
+            Event::DiskReplaced { member } => {
+                self.votes.remove(&member);
+            }
             Event::RecoveredVote { member, vote } => {
                 let votes = self.votes.get(&member);
                 if let Some((term, candidate)) = votes.filter(|votes| **votes > vote) {

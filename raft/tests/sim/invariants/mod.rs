@@ -4,6 +4,7 @@ mod durable_votes;
 mod durable_writes;
 mod intersecting_quorums;
 mod linearizable;
+mod no_false_alarms;
 mod one_leader;
 mod same_entries;
 mod same_state;
@@ -21,6 +22,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(durable_votes::DurableVotes::default()),
         Box::new(durable_writes::DurableWrites::default()),
         Box::new(linearizable::Linearizable),
+        Box::new(no_false_alarms::NoFalseAlarms::default()),
         Box::new(one_leader::OneLeader::default()),
         Box::new(same_entries::SameEntries::default()),
         Box::new(same_state::SameState::default()),

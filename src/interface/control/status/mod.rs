@@ -9,6 +9,7 @@ mod documents;
 mod drills;
 mod engines;
 mod entry_point;
+mod history;
 mod ingresses;
 mod loops;
 mod namespaces;
@@ -187,6 +188,7 @@ fn build_report(
     describe_nodes(state, consensus, &mut report);
     blocked_drains(state, &mut report);
     if scope == Scope::Cluster {
+        history::describe(state, consensus, &mut report);
         certificates::describe(state, now, &mut report);
         conditions::describe(state, consensus, &mut report);
         entry_point::describe(state, &mut report);

@@ -63,7 +63,10 @@ pub(super) fn missing_managers(
         .filter(|node| node.is_manager() && node.is_down());
     let down = down.map(|node| &node.id);
     let missing: BTreeSet<&NodeId> = consensus.unreachable.iter().chain(down).collect();
-    let lost: Vec<&NodeId> = missing.into_iter().filter(is_lost).collect();
+    let abstains =
+        |id: &NodeId| consensus.catching_up.contains(id) || consensus.disputing.contains(id);
+    let lost = missing.into_iter().filter(|id| !abstains(id));
+    let lost: Vec<&NodeId> = lost.filter(is_lost).collect();
     for id in lost.iter().copied() {
         let node = state.node(*id);
         let since = match consensus.missed_since.get(id) {
@@ -89,13 +92,24 @@ pub(super) fn missing_managers(
         !consensus.unreachable.is_empty() && reachable_voters(consensus) == consensus.quorum();
     if !report.has_quorum {
         let voters = consensus.voters.len();
+        let has_abstentions = !consensus.catching_up.is_empty() || !consensus.disputing.is_empty();
+        let cause = if has_abstentions {
+            "too few managers have a usable log".to_owned()
+        } else {
+            let reachable = voters.saturating_sub(consensus.unreachable.len());
+            format!(
+                "{} of {voters} managers are required, {reachable} reachable",
+                consensus.quorum()
+            )
+        };
         let what = format!(
-            "no quorum: {} of {voters} managers are required, {} reachable; no changes are possible, but running tasks are not affected",
-            consensus.quorum(),
-            voters.saturating_sub(consensus.unreachable.len()),
+            "no quorum: {cause}; no changes are possible, but running tasks are not affected"
         );
-        let next = if consensus.unreachable.is_empty() {
-            "wait for the managers to elect a leader".to_owned()
+        let next = if has_abstentions {
+            "follow the advice for those managers below".to_owned()
+        } else if consensus.unreachable.is_empty() {
+            "wait for the managers to elect a leader; if they cannot reach each other for good, run swarmr recover on one"
+                .to_owned()
         } else {
             let lost: Vec<String> = consensus
                 .unreachable
@@ -109,7 +123,7 @@ pub(super) fn missing_managers(
         };
         report.alert(QUORUM_LOST, ("", None), &what, &next);
         report.problems.insert(0, StatusProblem { what, next });
-    } else if is_at_risk && lost.is_empty() {
+    } else if is_at_risk && lost.is_empty() && !consensus.unreachable.iter().any(abstains) {
         let what = "the cluster cannot tolerate another manager failure until the managers that were shut down are back";
         report.warnings.push(what.to_owned());
     } else if is_at_risk {

@@ -8,7 +8,6 @@ use swarmr_protocol::status::Consensus;
 use swarmr_spec::extension::Connections;
 use swarmr_spec::{Availability, Nanos};
 use swarmr_state::objects::level::Release;
-use swarmr_state::objects::node::NodeState;
 use swarmr_state::{ClusterVersion, Service, State};
 
 use super::alerts::{
@@ -147,14 +146,6 @@ fn warn_of_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport
                 voters - 1
             ),
         });
-    }
-    for node in state.nodes() {
-        // Only for ready nodes. If a node is down, its message is the cause of the outage and is
-        // already reported as a problem.
-        if node.status.state == NodeState::Ready && !node.status.message.is_empty() {
-            let warning = format!("node {}: {}", name(node), node.status.message);
-            report.warnings.push(warning);
-        }
     }
     let idle = state
         .nodes()

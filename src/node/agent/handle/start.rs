@@ -407,6 +407,10 @@ impl Components {
                 .borrow()
                 .as_ref()
                 .map(|persisted| persisted.stamp),
+            recovered_at: assignment
+                .borrow()
+                .as_ref()
+                .and_then(|it| it.trust.recovered_at),
             engine: watcher.state.subscribe(),
             updates,
         };

@@ -123,7 +123,11 @@ impl RetainedLogs {
             }
         }
         let failure = self.failure_of(&owner, &view.phase).await;
-        self.runtime.remove(container).await?;
+        if self.statuses.is_forgotten(owner.task) {
+            self.runtime.remove_keeping_volumes(container).await?;
+        } else {
+            self.runtime.remove(container).await?;
+        }
         // A full disk has room for this only now.
         if let Some((at, reason)) = failure
             && let Err(error) = self.append_failure(owner, at, &reason).await

@@ -21,7 +21,7 @@ use swarmr_net::fence::Moment;
 use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool, RefusalCode};
 use swarmr_net::tick;
 use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSearch, Outcome};
-use swarmr_protocol::session::{Opening, ToAgent, ToManager, report_weight, shortened};
+use swarmr_protocol::session::{HeldAssignment, ToAgent, ToManager, report_weight, shortened};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::Role;
 use swarmr_state::Feature;
@@ -189,12 +189,13 @@ async fn run_session(
     };
     let (mut sender, receiver) = stream.split();
     let mut advertised = config.addr.clone();
-    let hello = Opening::Hello {
+    let hello = ToManager::Hello {
         addr: advertised.borrow_and_update().to_string(),
         description: config.agent.describe(),
         applied: *config.agent.applied().borrow(),
         is_twin: false,
         tables,
+        held: config.agent.assignment().as_deref().map(HeldAssignment::of),
     };
     // Send every task's status, because an earlier leader may not have committed what it received.
     let unsent = config.agent.full_report().into();

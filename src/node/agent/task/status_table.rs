@@ -41,6 +41,8 @@ struct Inner {
     deferred: BTreeMap<TaskId, Instant>,
     /// Tasks whose container ran and was later observed not to be running.
     dead: BTreeSet<TaskId>,
+    /// Tasks that are no longer assigned only because the cluster went back in time.
+    forgotten: BTreeSet<TaskId>,
 }
 
 impl TaskStatusTable {
@@ -53,6 +55,7 @@ impl TaskStatusTable {
                 records,
                 unsent: BTreeSet::new(),
                 deferred: BTreeMap::new(),
+                forgotten: BTreeSet::new(),
             }),
             unsent: Notify::new(),
             changed: watch::Sender::new(0),
@@ -63,6 +66,15 @@ impl TaskStatusTable {
 
     pub(crate) fn record_of(&self, task: TaskId) -> Option<TaskRecord> {
         self.inner().records.get(&task).cloned()
+    }
+
+    pub(crate) fn set_forgotten(&self, tasks: BTreeSet<TaskId>) {
+        self.inner().forgotten = tasks;
+    }
+
+    /// Returns whether nobody has asked for a task's removal, so that its data must stay.
+    pub(crate) fn is_forgotten(&self, task: TaskId) -> bool {
+        self.inner().forgotten.contains(&task)
     }
 
     pub(crate) fn records(&self) -> BTreeMap<TaskId, TaskRecord> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_runtime::{EventKind, ListedContainer};
-use swarmr_spec::TaskId;
+use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::objects::task::TaskState;
 use tokio::sync::{Notify, mpsc, watch};
@@ -25,6 +25,8 @@ pub(crate) struct Supervisor {
     /// containers, so no container is removed as an orphan until a manager sends a newer
     /// assignment.
     pub(crate) kept: Option<Stamp>,
+    /// When the cluster last went back in time, as of the last assignment that was reconciled.
+    pub(crate) recovered_at: Option<Timestamp>,
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) updates: mpsc::Receiver<EngineUpdate>,
 }
@@ -166,6 +168,12 @@ impl Supervisor {
             .chain(self.shared.storage.iter().flat_map(|it| it.tasks()))
             .chain(self.shared.sockets.iter().flat_map(|it| it.tasks()))
             .collect();
+        let recovered_at = assignment.trust.recovered_at;
+        if std::mem::replace(&mut self.recovered_at, recovered_at) != recovered_at {
+            let known = local_tasks.iter().chain(workers.handles.keys()).copied();
+            let forgotten = known.filter(|task| !assigned.contains(task));
+            self.shared.statuses.set_forgotten(forgotten.collect());
+        }
         let orphans: Vec<TaskId> = local_tasks
             .into_iter()
             .filter(|_| !is_from_disk)

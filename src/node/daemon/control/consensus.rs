@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarmr_manager::Manager;
 use swarmr_protocol::status::Consensus;
+use swarmr_raft::Integrity;
 use swarmr_spec::NodeId;
 
 /// A voter that has not responded to the leader for this long, or for Raft's longest election
@@ -24,7 +25,25 @@ pub(super) fn of(manager: &Manager) -> Consensus {
         // Only the leader is in contact with all voters. Followers rely on gossip.
         None => !status.is_leader() && missed_since(member).is_some(),
     };
+    let raft = manager.store().raft();
+    let own = (manager.store().here(), *raft.integrity().borrow());
+    let mut integrities = vec![own];
+    // A follower's knowledge dates from when it last led or campaigned.
+    let is_following = !status.is_leader()
+        && raft
+            .last_contact()
+            .is_some_and(|at| at.elapsed() < time_limit);
+    if !is_following {
+        let others = raft.abstaining().into_iter();
+        integrities.extend(others.filter_map(|(id, it)| Some((id_of(status.member(id)?)?, it))));
+    }
+    let having = |wanted: &[Integrity]| {
+        let matching = integrities.iter().filter(|(_, it)| wanted.contains(it));
+        matching.map(|(node, _)| *node).collect()
+    };
     Consensus {
+        catching_up: having(&[Integrity::CatchingUp]),
+        disputing: having(&[Integrity::Disputed, Integrity::Diverged]),
         term: status.term,
         leader: status.leader.as_ref().and_then(id_of),
         voters: status.members.iter().filter_map(id_of).collect(),

@@ -12,6 +12,7 @@ use swarmr_control::daemon::LifecycleError;
 use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
+use swarmr_spec::ClusterId;
 use swarmr_state::Feature;
 use swarmr_state::assignment::{ManagerAddr, Stamp};
 use swarmr_state::encoding::codec;
@@ -19,6 +20,7 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::storage::disk::Settings;
 use crate::{Daemon, STOP_DEADLINE};
 
 /// Interval between reports. Managers forget a clone after about three times as long.
@@ -60,6 +62,21 @@ impl Daemon {
         self.original.borrow().clone()
     }
 
+    /// Starts no node, because the original answers at the address in `settings`.
+    pub(super) async fn start_as_clone(
+        &self,
+        cluster: ClusterId,
+        mut settings: Settings,
+    ) -> anyhow::Result<()> {
+        let of = settings.advertise.to_string();
+        log_exclusion(&of);
+        settings.twin_of = Some(of);
+        self.disk.save_settings(&settings)?;
+        self.original.send_replace(settings.twin_of);
+        self.engine.remove_everything(cluster).await;
+        Ok(())
+    }
+
     /// Stops this clone's node and removes its containers, because the original node runs those
     /// tasks.
     async fn stop_as_clone(&self, of: &str) {
@@ -67,11 +84,7 @@ impl Daemon {
         let Some(node) = self.node.borrow().clone() else {
             return;
         };
-        tracing::error!(
-            of,
-            "this host is a clone of another node (it runs with a copy of that node's disk) and is excluded from \
-             the cluster: run swarmr leave, then swarmr join, to add it as a new node"
-        );
+        log_exclusion(of);
         if let Err(error) = node.update_settings(|settings| settings.twin_of = Some(of.to_owned()))
         {
             // The next start detects the clone again.
@@ -117,6 +130,8 @@ impl Daemon {
             },
             applied: Stamp::default(),
             is_twin: true,
+            tables: Vec::new(),
+            held: None,
         };
         let hello = Bytes::from(codec::encode(&hello)?);
         for manager in &settings.managers {
@@ -135,11 +150,20 @@ impl Daemon {
     }
 }
 
+fn log_exclusion(of: &str) {
+    tracing::error!(
+        of,
+        "this host is a clone of another node (it runs with a copy of that node's disk) and is excluded from \
+         the cluster: run swarmr leave, then swarmr join, to add it as a new node"
+    );
+}
+
 /// Sends `hello` to a manager and returns its response, if any.
 async fn send_hello(endpoint: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
     let id = manager.node.to_string();
     let message = async {
-        let connection = endpoint.connect(manager.addr.as_str(), &id, SESSION, REPORT_TIMEOUT);
+        let connection =
+            endpoint.connect_exactly(manager.addr.as_str(), &id, SESSION, REPORT_TIMEOUT);
         let mut stream = connection
             .await
             .ok()?

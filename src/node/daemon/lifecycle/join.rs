@@ -30,6 +30,7 @@ const JOIN_DEADLINE: Duration = Duration::from_secs(5);
 /// Deadline for the manager's response, which needs a quorum of managers that may be distant or
 /// slow. A manager that fails meanwhile is detected sooner, by the connection's idle timeout.
 const RESPONSE_DEADLINE: Duration = Duration::from_secs(20);
+const EXCHANGE_RETRY: Duration = Duration::from_millis(500);
 /// How long `join` waits for a new manager to become a voter. After that it continues in the
 /// background.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
@@ -143,7 +144,7 @@ impl Daemon {
                 return Err(error);
             }
         };
-        let saved = self.disk.save_identity(&identity);
+        let saved = exchange_certificate(&node, &identity, &managers).await;
         if let Err(error) = saved.and_then(|()| node.set_managers(managers)) {
             node.stop(STOP_DEADLINE).await;
             return Err(failed(error));
@@ -165,6 +166,23 @@ impl Daemon {
             tracing::warn!(
                 "this node has joined, but is not a manager yet; the promotion continues in the background"
             );
+        }
+    }
+}
+
+/// Replaces and saves the first certificate, which lasts only minutes, because the host may be
+/// switched off as soon as it has joined.
+async fn exchange_certificate(
+    node: &Node,
+    identity: &NodeIdentity,
+    managers: &[ManagerAddr],
+) -> anyhow::Result<()> {
+    node.update_settings(|settings| settings.managers = managers.to_vec())?;
+    let until = Instant::now() + RESPONSE_DEADLINE;
+    loop {
+        match certificate::renew(node, identity, managers).await {
+            Err(_) if Instant::now() < until => tokio::time::sleep(EXCHANGE_RETRY).await,
+            outcome => return outcome,
         }
     }
 }

@@ -23,12 +23,13 @@ use swarmr_net::quic::{BindError, Credentials, Endpoint};
 use swarmr_spec::NodeId;
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::objects::host_network::HostAddress;
 use tokio::time::Instant;
 
 use crate::Daemon;
 use crate::host::address::{self, AddressError};
 use crate::node::readdress::readdress;
-use crate::node::{Node, NodeParts};
+use crate::node::{Node, NodeParts, twin};
 use crate::storage::disk::Settings;
 
 /// How long to wait for the port to be released after leaving a cluster.
@@ -69,18 +70,28 @@ impl Daemon {
             return Ok(());
         };
         let saved = settings.clone();
-        readdress(
-            &mut settings,
-            &self.engine.host().borrow().network.addresses,
-        );
-        if settings != saved {
-            self.disk.save_settings(&settings)?;
-        }
+        let host = self.engine.host().borrow().network.addresses.clone();
+        readdress(&mut settings, &host);
         let endpoint = Endpoint::bind(
             settings.listen,
             Credentials::new(identity.clone()).context("unusable certificate")?,
         )
         .map_err(|error| anyhow::anyhow!(port_busy(&error)))?;
+        let id = identity
+            .node_id()
+            .parse()
+            .context("the certificate has no valid node ID")?;
+        if may_be_clone(&saved, &settings, &host)
+            && twin::answers_at(&endpoint, id, saved.advertise).await
+        {
+            endpoint.close(RELEASE_DEADLINE).await;
+            let cluster = identity.cluster_id().parse();
+            let cluster = cluster.context("the certificate has no valid cluster ID")?;
+            return self.start_as_clone(cluster, saved).await;
+        }
+        if settings != saved {
+            self.disk.save_settings(&settings)?;
+        }
         let node = self
             .start_node(endpoint, Arc::new(identity), settings)
             .await?;
@@ -136,6 +147,19 @@ impl Daemon {
             );
         }
     }
+}
+
+/// Returns whether a node must look for its twin before it starts: if its address has changed, or if
+/// it is the only manager, whom no leader checks, and is not on the host that has its address.
+fn may_be_clone(saved: &Settings, now: &Settings, host: &[HostAddress]) -> bool {
+    let address = saved.advertise.ip();
+    let is_here = if address.is_loopback() {
+        now.listen.port() == saved.advertise.port()
+    } else {
+        host.iter().any(|it| it.address == address)
+    };
+    let is_only_manager = saved.raft_id.is_some() && saved.managers.len() == 1;
+    now.advertise != saved.advertise || (is_only_manager && !is_here)
 }
 
 /// The addresses of a cluster's first node.

@@ -36,7 +36,9 @@ impl Daemon {
             &request.advertise_addr,
             &request.data_path_addr,
         )?;
-        if self.disk.is_lost() {
+        let manager = self.node.borrow().as_ref().and_then(|node| node.manager());
+        let has_lost_log = manager.is_some_and(|it| it.store().status().last_log.is_none());
+        if self.disk.is_lost() || has_lost_log {
             self.abandon_cluster().await?;
         }
         self.ensure_not_member()?;
@@ -103,7 +105,7 @@ impl Daemon {
         let node = self.node.borrow().clone();
         if let Some(node) = node {
             if let Some(manager) = node.manager()
-                && manager.store().status().members.len() > 1
+                && manager.store().status().members.len() != 1
                 && has_quorum(&node, &manager).await
             {
                 return Err(LifecycleError::Unsafe(

@@ -38,6 +38,7 @@ struct HostCheck {
     before: Condition,
     usage_before: RaftUsage,
     is_manager: bool,
+    diverged_log: PathBuf,
 }
 
 /// The results of one check.
@@ -48,6 +49,7 @@ struct Findings {
     is_space_low: bool,
     usage: RaftUsage,
     exposed_keys: Vec<String>,
+    diverged_log: Option<String>,
 }
 
 /// Runs the checks until the node stops.
@@ -77,6 +79,7 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
                 }
                 condition.shortage = found.shortage;
                 condition.exposed_keys = found.exposed_keys;
+                condition.diverged_log = found.diverged_log;
             });
         }
         tokio::select! {
@@ -94,6 +97,7 @@ impl HostCheck {
             before: node.agent.describe().condition,
             usage_before,
             is_manager: node.manager().is_some(),
+            diverged_log: node.disk.diverged_raft(),
         }
     }
 
@@ -105,6 +109,10 @@ impl HostCheck {
             } else {
                 self.before.exposed_keys
             },
+            diverged_log: self
+                .diverged_log
+                .exists()
+                .then(|| self.diverged_log.display().to_string()),
             ..Findings::default()
         };
         if self.is_manager {

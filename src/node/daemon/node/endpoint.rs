@@ -2,6 +2,7 @@
 //! requests.
 
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use swarmr_manager::returning::is_impostor;
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::identity::{PeerIdentity, Role as CertificateRole};
 use swarmr_net::quic::{Access, Connection, Peer, Router, be_measured, serve_calls};
-use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::control::{ControlRequest, ControlResponse, Found};
 use swarmr_protocol::{
     ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, REPLICA, RETURN, SESSION,
     VOLUME,
@@ -186,8 +187,8 @@ impl Node {
                                         .to_owned(),
                                 )
                             }
-                            (Some(node), Some(peer)) => {
-                                node.answer(peer, admission.rank(peer), &request).await
+                            (Some(node), Some(identity)) => {
+                                node.answer(identity, peer.addr, admission.rank(identity), &request).await
                             }
                             _ => ControlResponse::Refused("this node is stopping".to_owned()),
                         };
@@ -222,6 +223,7 @@ impl Node {
     async fn answer(
         self: &Arc<Self>,
         peer: &PeerIdentity,
+        peer_addr: SocketAddr,
         rank: Rank,
         request: &[u8],
     ) -> ControlResponse {
@@ -241,7 +243,14 @@ impl Node {
             (_, ControlRequest::Ping) => ControlResponse::Done,
             (_, ControlRequest::Start) => ControlResponse::Start(self.agent.describe().start),
             (_, ControlRequest::FindMe { start }) => {
-                ControlResponse::Found(self.find(from, start).await)
+                let found = self.find(from, start).await;
+                if from == self.id && matches!(found, Found::Another { .. }) {
+                    self.record_twin(peer_addr);
+                }
+                ControlResponse::Found(found)
+            }
+            (Some(_), ControlRequest::Moved { start, addr }) => {
+                self.accept_move(from, start, &addr).await
             }
             (_, ControlRequest::HasTwin { twin }) => {
                 tracing::error!(

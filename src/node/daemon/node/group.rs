@@ -25,7 +25,21 @@ pub(crate) async fn has_left_group(node: &Node) -> bool {
 /// Queries the other managers for whether `raft_id` is in the group. Returns `None` if none of them
 /// leads with a quorum.
 pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
-    let control_request = ControlRequest::IsMember { raft_id };
+    match ask_leader(node, &ControlRequest::IsMember { raft_id }).await? {
+        ControlResponse::Member(member) => Some(member),
+        _ => None,
+    }
+}
+
+/// Returns the ID that the Raft group has for this node, if it has one and a leader.
+pub(super) async fn member_id(node: &Node) -> Option<u64> {
+    match ask_leader(node, &ControlRequest::MemberId).await? {
+        ControlResponse::MemberId(id) => id,
+        _ => None,
+    }
+}
+
+async fn ask_leader(node: &Node, control_request: &ControlRequest) -> Option<ControlResponse> {
     for other in node.known_managers() {
         if other.node == node.id {
             continue;
@@ -34,11 +48,13 @@ pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
             &node.pool,
             other.node,
             &other.addr,
-            &control_request,
+            control_request,
             RESPONSE_DEADLINE,
         );
-        if let Ok(ControlResponse::Member(member)) = response.await {
-            return Some(member);
+        if let Ok(answer @ (ControlResponse::Member(_) | ControlResponse::MemberId(_))) =
+            response.await
+        {
+            return Some(answer);
         }
     }
     None

@@ -26,7 +26,7 @@ use super::Node;
 
 const RESPONSES_TIMEOUT: Duration = Duration::from_secs(3);
 /// Deadline for the probed node to respond. Connecting and asking take three round trips.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial retry delay, doubled after each attempt.
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -68,10 +68,8 @@ pub(crate) async fn follow(
                 has_warned = true;
                 tracing::warn!(
                     addr = %node.settings().advertise,
-                    "no other manager can reach this one at its recorded address, so it cannot participate in the \
-                     Raft group. If its address has changed and the others have no quorum to record that, restore \
-                     the previous address, or run swarmr recover on one of the managers and swarmr join on the \
-                     other nodes"
+                    "no other manager can reach this one, so it cannot participate in the Raft group: check that \
+                     its UDP port is open"
                 );
             }
             Some(Found::Nobody) | None => {}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use swarmr_manager::{Manager, ManagerConfig};
 use swarmr_net::critical::SpawnCritical as _;
+use swarmr_raft::Integrity;
 use swarmr_state::objects::level::NotUnderstood;
 use swarmr_state::{ClusterVersion, Feature, State};
 
@@ -41,9 +42,43 @@ impl Node {
         Ok(())
     }
 
+    /// Sets the log of a manager that has diverged aside, and starts it again to catch up. Until that
+    /// succeeds, the old one stays in place, and serves nothing.
+    pub(super) async fn restart_diverged_manager(&self) -> anyhow::Result<()> {
+        let _guard = self.manager_lock.lock().await;
+        let has_diverged =
+            |it: &Arc<Manager>| *it.store().raft().integrity().borrow() == Integrity::Diverged;
+        if let Some(diverged) = self.manager().filter(has_diverged) {
+            diverged.stop().await;
+            self.states.send_replace(Arc::default());
+            self.disk.set_diverged_raft_aside()?;
+            self.launch_manager(diverged.raft_id()).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the member that the Raft group has for this node, if the disk is from before it was added.
+    pub(super) async fn resume_member(&self, raft_id: u64) -> anyhow::Result<()> {
+        let _guard = self.manager_lock.lock().await;
+        // IDs only grow.
+        let own = self.settings().raft_id;
+        if own > Some(raft_id) || (own == Some(raft_id) && self.manager().is_some()) {
+            return Ok(());
+        }
+        tracing::warn!(
+            raft_id,
+            "this node's disk is from before it became this manager; catching up"
+        );
+        self.end_manager().await;
+        self.disk.archive_raft()?;
+        self.update_settings(|settings| settings.raft_id = Some(raft_id))?;
+        self.launch_manager(raft_id).await.map(drop)
+    }
+
     async fn launch_manager(&self, raft_id: u64) -> anyhow::Result<Arc<Manager>> {
         anyhow::ensure!(!self.stopping.is_cancelled(), "this node is stopping");
-        if self.settings().raft_id.is_none() {
+        let has_joined = self.settings().raft_id.is_some();
+        if !has_joined {
             // A failed attempt may have left a log with another ID.
             self.disk.clear_raft()?;
         }
@@ -62,6 +97,7 @@ impl Node {
             node: self.id,
             raft_id,
             dir: self.disk.raft(),
+            has_joined,
             timing,
             fresh_id: super::fresh_id,
             sealing,

@@ -10,13 +10,16 @@ pub(crate) mod group;
 mod identity_check;
 mod image_copies;
 mod manager;
+mod moves;
 pub(crate) mod readdress;
 mod restart;
 mod role;
 mod superseded;
+pub(crate) mod twin;
 
 use crate::peers::engines::AgentWaker;
 use crate::peers::loads::AgentUsage;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +40,7 @@ use swarmr_spec::{ClusterId, NodeId, Role};
 use swarmr_state::State;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -93,6 +97,8 @@ pub(crate) struct Node {
     /// Whether this node's manager may participate in the Raft group; see `identity_check`.
     pub(crate) introduced: watch::Sender<bool>,
     pub(crate) original: watch::Sender<Option<String>>,
+    /// The last host that was found to run beside this one with a copy of its disk, and when.
+    twin: Mutex<Option<(SocketAddr, Instant)>>,
     pub(crate) tracker: TaskTracker,
     pub(crate) stopping: CancellationToken,
     /// Serializes starting and stopping the manager.
@@ -156,6 +162,7 @@ impl Node {
             states,
             introduced: watch::Sender::new(false),
             original: original.clone(),
+            twin: Mutex::default(),
             tracker,
             stopping,
             manager_lock: tokio::sync::Mutex::new(()),
@@ -208,6 +215,12 @@ impl Node {
             advertised,
             node.stopping.clone(),
         ));
+        let announcing = moves::announce(Arc::downgrade(&node), addr.clone());
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(announcing));
+        let looking = twin::follow(Arc::downgrade(&node));
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(looking));
         let standalone = agent.standalone().clone();
         let stopping = node.stopping.clone();
         let managers = node.manager_client();

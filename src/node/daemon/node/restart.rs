@@ -2,11 +2,14 @@
 //!
 //! The new manager recovers from the disk, as after a crash. The process does not exit for this, because
 //! its agent may be what frees the disk. A failed `fsync` of the log does end the process.
+//!
+//! A manager whose state has diverged from the majority's is restarted on an empty directory.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use swarmr_manager::Manager;
+use swarmr_raft::Integrity;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +38,11 @@ pub(super) async fn follow(node: Weak<Node>, mut managers: watch::Receiver<Optio
         sleep(delay).await;
         delay = (delay * 2).min(DELAY_MAX);
         let Some(node) = node.upgrade() else { return };
-        let error = node.restart_failed_manager().await.err();
+        let restarted = match node.restart_diverged_manager().await {
+            Ok(()) => node.restart_failed_manager().await,
+            failed => failed,
+        };
+        let error = restarted.err();
         let error = error.map(|error| format!("{error:#}"));
         if let Some(error) = &error {
             tracing::error!(error, "cannot restart this manager");
@@ -46,10 +53,17 @@ pub(super) async fn follow(node: Weak<Node>, mut managers: watch::Receiver<Optio
 
 /// Waits until the manager has failed, and returns why.
 async fn fatal_error(manager: Option<Arc<Manager>>) -> String {
-    if let Some(mut status) = manager.map(|it| it.store().raft().watch()) {
-        let failed = status.wait_for(|it| it.failed.is_some()).await;
-        if let Some(error) = failed.ok().and_then(|it| it.failed.clone()) {
-            return error;
+    if let Some(raft) = manager.map(|it| it.store().raft().clone()) {
+        let mut status = raft.watch();
+        let mut integrity = raft.integrity();
+        tokio::select! {
+            Ok(failed) = status.wait_for(|it| it.failed.is_some()) => {
+                return failed.failed.clone().unwrap_or_default();
+            }
+            Ok(_) = integrity.wait_for(|it| *it == Integrity::Diverged) => {
+                return "its state differs from the other managers'".to_owned();
+            }
+            else => {}
         }
     }
     std::future::pending().await

@@ -106,6 +106,17 @@ async fn reconcile(
     if node.role() == Role::Worker && node.manager().is_some() {
         step_down(node, assigned).await?;
     }
+    let is_manager =
+        node.role() == Role::Manager && desired.is_some_and(|it| it.role == Role::Manager);
+    let has_contact = node
+        .manager()
+        .is_some_and(|it| it.store().raft().last_contact().is_some());
+    if is_manager
+        && !has_contact
+        && let Some(raft_id) = group::member_id(node).await
+    {
+        node.resume_member(raft_id).await?;
+    }
     let next = node.identity().map(|identity| identity.renew_at());
     let left = next.and_then(|next| next.duration_since(SystemTime::now()).ok());
     Ok(left.unwrap_or_default().clamp(RETRY, CHECK_INTERVAL))

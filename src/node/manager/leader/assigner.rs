@@ -76,6 +76,11 @@ impl Assigner {
         }
     }
 
+    /// Returns the revision of the newest assignments.
+    pub(super) const fn revision(&self) -> u64 {
+        self.stamp.revision
+    }
+
     pub(super) fn tables(&self) -> watch::Receiver<Vec<SharedTables>> {
         self.tables.subscribe()
     }

@@ -4,11 +4,13 @@ use swarmr_access::nodes;
 use swarmr_plan::correct_report_times;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
+use swarmr_state::assignment::Stamp;
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Event, INBOX_CAPACITY, Leader};
+use crate::session::Refusal;
 
 impl Leader {
     /// Handles `first` and the session events that are already queued behind it.
@@ -37,9 +39,10 @@ impl Leader {
             Event::Opened {
                 node,
                 session,
+                term,
                 outbox,
             } => {
-                self.sessions.open(node, session, outbox);
+                self.sessions.open(node, session, term, outbox);
                 self.liveness.heard(node);
                 self.assigner.connected(node);
             }
@@ -47,6 +50,14 @@ impl Leader {
                 self.take_heartbeats();
                 self.sessions.close(node, session);
                 self.failures.clear(&description_activity(node));
+            }
+            Event::Refused { node, refusal } => {
+                // It still runs its tasks, which must not be started elsewhere too.
+                self.liveness.heard(node);
+                self.strays.set_refusal(node, Some(refusal));
+            }
+            Event::Forgotten { node, addr } => {
+                self.strays.record_forgotten(node, addr, &self.failures)
             }
             Event::Twin { node, twin } => self.clones.heard(node, twin, Instant::now()),
             Event::Message {
@@ -71,9 +82,8 @@ impl Leader {
                         applied,
                         ..
                     } => {
-                        self.sessions.applied(node, applied);
+                        self.record_applied(node, applied);
                         self.record_description(node, nodes::own_address(addr), description);
-                        self.assigner.confirmed();
                     }
                     ToManager::Described(description) => {
                         self.record_description(node, None, description)
@@ -98,13 +108,18 @@ impl Leader {
                         self.sessions.set_requests_in_flight(node, tasks);
                         self.assigner.confirmed();
                     }
-                    ToManager::Applied(stamp) => {
-                        self.sessions.applied(node, stamp);
-                        self.assigner.confirmed();
-                    }
+                    ToManager::Applied(stamp) => self.record_applied(node, stamp),
                 }
             }
         }
+    }
+
+    fn record_applied(&mut self, node: NodeId, stamp: Stamp) {
+        let follows = self.sessions.applied(node, stamp, self.assigner.revision());
+        // A node of this release has said so before its session was opened.
+        let refusal = (!follows).then_some(Refusal::OldRelease);
+        self.strays.set_refusal(node, refusal);
+        self.assigner.confirmed();
     }
 
     fn record_description(

@@ -26,16 +26,18 @@ mod reporter;
 mod rotation;
 mod scaling;
 mod sessions;
+mod strays;
 mod transfers;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_io::own_thread;
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_protocol::session::ToManager;
-use swarmr_spec::NodeId;
+use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::SharedTables;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
@@ -54,10 +56,12 @@ use self::protection::ProtectionReporter;
 use self::reporter::Reporter;
 use self::scaling::WakeRequests;
 use self::sessions::Sessions;
+use self::strays::Strays;
 use self::transfers::TransferReporter;
 use crate::loads::LoadReader;
 use crate::metrics::Stage;
-use crate::session::SessionLimits;
+use crate::session::{Receptionist, Refusal, SessionLimits};
+use crate::state_check;
 use crate::store::{LocalProposeError, Store};
 
 pub(crate) use self::failures::Failures;
@@ -79,7 +83,19 @@ pub(crate) enum Event {
     Opened {
         node: NodeId,
         session: SessionId,
+        /// The term for the session's stamps.
+        term: u64,
         outbox: Outbox,
+    },
+    /// The node cannot follow this leader, and got no session.
+    Refused {
+        node: NodeId,
+        refusal: Refusal,
+    },
+    /// A node has called that was never removed, but is not in the state.
+    Forgotten {
+        node: NodeId,
+        addr: IpAddr,
     },
     Message {
         node: NodeId,
@@ -103,6 +119,7 @@ pub(crate) struct LeaderHandle {
     pub(crate) inbox: mpsc::Sender<Event>,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) failures: Failures,
+    pub(crate) receptionist: Receptionist,
     pub(crate) limits: Arc<SessionLimits>,
     /// The tables from which a session can resume.
     pub(crate) tables: watch::Receiver<Vec<SharedTables>>,
@@ -120,7 +137,11 @@ pub(crate) struct Leader {
     failures: Failures,
     sessions: Sessions,
     heartbeats: Heartbeats,
+    receptionist: Receptionist,
     clones: CloneTracker,
+    strays: Strays,
+    /// [`State::recovered_at`] when the sessions were opened.
+    recovered_at: Option<Timestamp>,
     liveness: Liveness,
     reporter: Reporter,
     transfers: TransferReporter,
@@ -192,7 +213,10 @@ pub(crate) fn lead(
         failures.clone(),
         term_ended.clone(),
     ));
+    let checking = state_check::run(store.clone(), failures.clone());
+    tracker.spawn_critical(term_ended.clone().run_until_cancelled_owned(checking));
     let heartbeats = Heartbeats::default();
+    let receptionist = Receptionist::new(term);
     let assigner = Assigner::new(term);
     let tables = assigner.tables();
     let leader = Leader {
@@ -205,7 +229,10 @@ pub(crate) fn lead(
         failures: failures.clone(),
         sessions: Sessions::default(),
         heartbeats: heartbeats.clone(),
+        receptionist: receptionist.clone(),
         clones: CloneTracker::default(),
+        strays: Strays::default(),
+        recovered_at: None,
         liveness,
         reporter,
         transfers,
@@ -230,6 +257,7 @@ pub(crate) fn lead(
         inbox,
         heartbeats,
         failures,
+        receptionist,
         limits: Arc::default(),
         tables,
     }
@@ -243,6 +271,7 @@ impl Leader {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         let mut published = self.store.watch();
+        self.recovered_at = published.borrow().recovered_at();
         loop {
             self.grant_leases().await;
             let state = published.borrow_and_update().clone();
@@ -296,7 +325,12 @@ impl Leader {
         // The next turn plans on the new state, but assignments are sent right away.
         let state = self.store.state();
         let started = Instant::now();
+        if std::mem::replace(&mut self.recovered_at, state.recovered_at()) != self.recovered_at {
+            // Tasks now wait until each node has listed its volumes again.
+            self.sessions.close_all();
+        }
         let assign_at = self.assigner.run(&state, &mut self.sessions);
+        self.receptionist.record_sent(self.assigner.revision());
         if is_change {
             self.store
                 .counters()
@@ -363,11 +397,12 @@ impl Leader {
             }
         }
         self.take_heartbeats();
+        self.strays.expire(state, &self.failures);
         let now = Instant::now();
         let status_message = |node| {
-            self.clones
-                .status_message(state, node, now)
-                .unwrap_or_default()
+            let stray = || self.strays.status_message(state, &self.sessions, node);
+            let clone = self.clones.status_message(state, node, now);
+            clone.or_else(stray).unwrap_or_default()
         };
         let observations: Vec<NodeObservation> = self.liveness.check(state, status_message);
         if observations.is_empty() {

@@ -4,6 +4,7 @@
 mod assignments;
 mod leader_check;
 mod limits;
+mod reception;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,12 +13,12 @@ use bytes::Bytes;
 use swarmr_net::quic::{Connection, FrameError, FramedReceiver, FramedSender};
 use swarmr_net::tick;
 use swarmr_protocol::reconnect::HEARTBEAT_INTERVAL;
-use swarmr_protocol::session::{FirstMessage, ToAgent, ToManager};
+use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::{AGENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec;
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Cluster, ClusterVersion, State};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -28,6 +29,7 @@ use crate::store::Store;
 
 pub(crate) use self::leader_check::LeaderCheck;
 pub(crate) use self::limits::SessionLimits;
+pub(crate) use self::reception::{Receptionist, Refusal};
 
 /// Deadline for a node to send its first message.
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
@@ -69,13 +71,21 @@ pub(crate) async fn serve(
         return;
     };
     if is_removed(&store, node).await {
+        let is_revoked = |cluster: &Cluster| cluster.revoked.iter().any(|it| it.node == node);
+        if !store.state().cluster().is_some_and(|it| is_revoked(it)) {
+            let addr = connection.peer().addr.ip();
+            let _ = handle.inbox.send(Event::Forgotten { node, addr }).await;
+        }
         send_final(&connection, &mut sender, ToAgent::Removed).await;
         return;
     }
-    let Some(first) = first_message(&mut receiver, node, &handle).await else {
+    let Some(hello) = first_message(&mut receiver, node, &handle).await else {
         return;
     };
-    let hello = first.message;
+    let (tables, held) = match &hello {
+        ToManager::Hello { tables, held, .. } => (tables.clone(), held.as_ref()),
+        _ => (Vec::new(), None),
+    };
     let level = match &hello {
         ToManager::Hello { description, .. } => description.level(),
         _ => ClusterVersion::FIRST,
@@ -95,6 +105,16 @@ pub(crate) async fn serve(
             peers::drop_stale_connections(store.pool(), node);
         }
     }
+    let term = match handle.receptionist.receive(&store, node, held).await {
+        Some(Ok(term)) => term,
+        outcome => {
+            if let Some(Err(refusal)) = outcome {
+                let _ = handle.inbox.send(Event::Refused { node, refusal }).await;
+            }
+            send_final(&connection, &mut sender, ToAgent::Redirect { leader: None }).await;
+            return;
+        }
+    };
     let session = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);
     let outbox = Outbox::default();
     let assigned = outbox.assignment.subscribe();
@@ -102,6 +122,7 @@ pub(crate) async fn serve(
     let opened = Event::Opened {
         node,
         session,
+        term,
         outbox,
     };
     if handle.inbox.send(opened).await.is_err() {
@@ -119,7 +140,7 @@ pub(crate) async fn serve(
     let time_request = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
-        () = assignments::stream(node, level, first.tables, assigned, frames, &handle) => "closed by the leader",
+        () = assignments::stream(node, level, tables, assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &time_request) => ended,
         ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_shift) => ended,
         () = handle.inbox.closed() => "leadership changed",
@@ -160,14 +181,14 @@ async fn first_message(
     receiver: &mut FramedReceiver,
     node: NodeId,
     leader: &LeaderHandle,
-) -> Option<FirstMessage> {
+) -> Option<ToManager> {
     let frame = timeout(HELLO_DEADLINE, receiver.recv())
         .await
         .ok()?
         .ok()??;
     leader
         .limits
-        .decode(node, frame, FirstMessage::decode)
+        .decode(node, frame, |frame| codec::decode(frame).ok())
         .await
 }
 

@@ -16,7 +16,7 @@ use swarmr_io::clock::Clock;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::Unavailable;
-use swarmr_raft::{Raft, ReadError, Status};
+use swarmr_raft::{Integrity, Raft, ReadError, Status};
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::State;
 use tokio::sync::watch;
@@ -357,7 +357,13 @@ impl Store {
         let majority = members.len() / 2 + 1;
         let problem =
             "The swarm does not have a leader. It's possible that too few managers are online";
-        if absent.is_empty() {
+        let integrity = *self.raft.integrity().borrow();
+        if integrity != Integrity::Intact || !self.raft.abstaining().is_empty() {
+            format!(
+                "{problem}, or have a usable log: a manager's disk was emptied or put back. swarmr status \
+                 names it, and what to do"
+            )
+        } else if absent.is_empty() {
             format!(
                 "{problem}: {majority} of {all} must be reachable, and none is known to be missing. An election \
                  may be in progress: retry in a moment"

@@ -217,6 +217,11 @@ impl Runtime for FakeRuntime {
         Ok(())
     }
 
+    /// Fake containers have no anonymous volumes.
+    async fn remove_keeping_volumes(&self, container: &str) -> Result<(), RuntimeError> {
+        Runtime::remove(self, container).await
+    }
+
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
         self.wait_until_available().await?;
         Ok(lock(&self.inner.state)

@@ -102,6 +102,10 @@ table! {
         HasTwin          Manager   Any
         SteadyTime       Manager   Any
         ProposeBatch     Manager   Any
+        Moved            Manager   Own
+        MemberId         Member    Own
+        StateDigest      Manager   Any
+        Diverged         Manager   Any
     }
     SESSION {
         Hello            Member    Own
@@ -218,6 +222,10 @@ impl From<&ControlRequest> for Request {
             ControlRequest::PrepareBuild { .. } => Self::PrepareBuild,
             ControlRequest::CopyImage { .. } => Self::CopyImage,
             ControlRequest::HandOverImages => Self::HandOverImages,
+            ControlRequest::Moved { .. } => Self::Moved,
+            ControlRequest::MemberId => Self::MemberId,
+            ControlRequest::StateDigest { .. } => Self::StateDigest,
+            ControlRequest::Diverged => Self::Diverged,
             ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
             ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
             ControlRequest::Upgrade(_) => Self::Upgrade,

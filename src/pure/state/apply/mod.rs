@@ -220,6 +220,7 @@ impl State {
             Op::Report(reports) => self.report(index, at, reports),
             Op::Plan(changes) => Ok(self.apply_plan(index, at, changes)),
             Op::Recover(recovery) => self.recover(index, at, *recovery),
+            Op::NoteRewind { witness, id } => self.note_rewind(index, at, witness, id),
             Op::FormerManagerTold { node } => self.former_manager_notified(node),
             Op::ChangeRoot {
                 version,

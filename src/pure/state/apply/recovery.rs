@@ -1,4 +1,4 @@
-//! Recovery from a permanent loss of quorum.
+//! Recovery from a permanent loss of quorum, and from managers that have gone back in time.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use swarmr_spec::{NodeId, Role, Timestamp};
 use super::{Applied, not_found};
 use crate::command::{Recovery, Reply};
 use crate::objects::cluster::FormerManager;
+use crate::objects::history::Rewind;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::{Feature, State};
 
@@ -65,12 +66,34 @@ impl State {
             self.end_suspensions(index, |_| true);
         }
         if self.supports(Feature::VolumeReportsAfterRecovery) {
-            self.await_volume_reports(own_id);
+            self.await_volume_reports(Some(own_id));
         }
         self.activate_routes(index, at);
         // Sign-outs and password changes may be among the lost entries.
         self.sessions.clear();
         self.set_member(index, at, own_id, Some(raft_id))
+    }
+
+    /// Takes the precautions of a recovery, because the nodes' disks are ahead of the state.
+    pub(super) fn note_rewind(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        witness: NodeId,
+        id: u64,
+    ) -> Applied {
+        let cluster = Arc::make_mut(self.cluster.as_mut().ok_or(Rejected::NoCluster)?);
+        cluster.seed = cluster.seed.wrapping_add(id);
+        self.history.last_rewind = Some(Rewind {
+            noticed_at: at,
+            witness,
+        });
+        self.recover_volumes(index, at, id);
+        self.end_suspensions(index, |_| true);
+        self.await_volume_reports(None);
+        self.sessions.clear();
+        self.touched.mark_all_assignments(index);
+        Ok(Reply::Done)
     }
 
     /// Records that a manager of the Raft group that lost quorum has been notified of the recovery.

@@ -329,6 +329,7 @@ impl Op {
             // `RaiseLevel` is proposed only after all managers have confirmed that they support the
             // new level.
             Self::RaiseLevel(_) => ClusterVersion::FIRST,
+            Self::NoteRewind { .. } => Feature::Rewinds.level(),
             Self::Recover(_) | Self::FormerManagerTold { .. } => Feature::QuorumRecovery.level(),
             Self::EndRotation { .. } => Feature::RootRotation.level(),
             Self::CreateToken(_) | Self::RemoveToken { .. } | Self::AddNodeByToken { .. } => {

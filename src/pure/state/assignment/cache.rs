@@ -167,6 +167,7 @@ impl AssignmentCache {
         Some(AssignmentParts {
             stamp,
             index: take(&mut settings.trust.as_of),
+            term_id: take(&mut settings.trust.term_id),
             files: take(&mut settings.files),
             settings,
             own: own.tables.clone(),

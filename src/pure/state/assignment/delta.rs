@@ -26,6 +26,8 @@ pub struct AssignmentDelta {
     base: Option<Stamp>,
     stamp: Stamp,
     index: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    term_id: u64,
     /// `None` if they have not changed.
     settings: Option<Box<Assignment>>,
     specs: MapDelta<SpecKey, AssignedSpec>,
@@ -99,6 +101,7 @@ impl AssignmentDelta {
             base: old.map(AssignmentParts::stamp),
             stamp: new.stamp,
             index: new.index,
+            term_id: new.term_id,
             settings: (!has_same_settings).then(|| Box::new(new.settings.clone())),
             specs: MapDelta::between(&own.specs, &new.own.specs, |_, it| it.clone()),
             files: diff(files_of(old), &new.files, |it| it.id, Clone::clone),
@@ -165,6 +168,7 @@ impl AssignmentDelta {
         Some(AssignmentParts {
             stamp: self.stamp,
             index: self.index,
+            term_id: self.term_id,
             networks,
             nodes: self.nodes.patch(&nodes)?,
             settings,

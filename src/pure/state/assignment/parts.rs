@@ -36,6 +36,8 @@ pub struct AssignmentParts {
     pub(super) stamp: Stamp,
     /// The log index of the state, which becomes `AssignedTrust::as_of`.
     pub(super) index: u64,
+    /// Likewise for `AssignedTrust::term_id`.
+    pub(super) term_id: u64,
     /// The assignment with default values in place of all other fields of this struct.
     pub(super) settings: Assignment,
     pub(super) files: Vec<AssignedFile>,
@@ -51,6 +53,10 @@ pub struct AssignmentParts {
 impl AssignmentParts {
     pub const fn stamp(&self) -> Stamp {
         self.stamp
+    }
+
+    pub const fn set_term(&mut self, term: u64) {
+        self.stamp.term = term;
     }
 
     pub fn managers(&self) -> &[ManagerAddr] {
@@ -91,6 +97,7 @@ impl AssignmentParts {
             ..self.settings
         };
         assignment.trust.as_of = self.index;
+        assignment.trust.term_id = self.term_id;
         let node = assignment.node;
         let mut tunnel_peers = BTreeSet::new();
         for tables in self.networks.values() {

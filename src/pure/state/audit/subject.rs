@@ -153,6 +153,7 @@ impl State {
             | Op::NodeShutsDown { node, .. }
             | Op::ReserveAttachment { node, .. }
             | Op::ChangeAttachments { node, .. }
+            | Op::NoteRewind { witness: node, .. }
             | Op::FormerManagerTold { node } => self.node_subject("node", *node),
 
             Op::CreateService { id, spec, .. } => Subject::new("service create", id, &*spec.name),

@@ -229,6 +229,12 @@ pub enum Op {
     FormerManagerTold {
         node: NodeId,
     },
+    /// Records that `witness` has an assignment from entries that the managers have lost.
+    NoteRewind {
+        witness: NodeId,
+        /// A random number that tells this rewind from others.
+        id: u64,
+    },
 
     /// Updates the cluster's settings and changes its root CA.
     ChangeRoot {

@@ -1,9 +1,11 @@
 //! Node certificates: their required properties, their reported status and revocation.
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 
 use super::cluster::Cluster;
+use super::history::Position;
 use super::node::Node;
 use crate::State;
 
@@ -45,6 +47,22 @@ pub struct AssignedTrust {
     /// The log index at which `managers` was read.
     #[serde(default)]
     pub as_of: u64,
+    /// With `as_of`, the [`Position`] of the assignment.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub term_id: u64,
+    /// See [`State::recovered_at`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovered_at: Option<Timestamp>,
+}
+
+impl AssignedTrust {
+    /// Returns the entry after which the assignment was computed.
+    pub const fn position(&self) -> Position {
+        Position {
+            index: self.as_of,
+            term_id: self.term_id,
+        }
+    }
 }
 
 /// A node that was removed while its certificate was still valid.
@@ -107,6 +125,8 @@ impl Cluster {
             former_is_lost: self.lost_before > 0 && self.former.is_none(),
             managers: managers.map(|node| node.id).collect(),
             as_of: state.index(),
+            term_id: state.position().term_id,
+            recovered_at: state.recovered_at(),
         }
     }
 }

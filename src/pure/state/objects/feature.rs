@@ -62,7 +62,7 @@ macro_rules! features {
 // A released feature keeps its level and its meaning, because two releases replay one log.
 features! {
     SIXTH "swarmr 0.4.0" {
-        StateChecks, Rollbacks =>
+        StateChecks, Rewinds =>
             "[Comparing the managers' states, and following a manager that went back in \
              time](operations.md#what-may-be-done-to-a-managers-disk)",
             until_then: "Only the managers' logs are compared. Nodes that refuse their leader are reported.";

@@ -18,6 +18,7 @@ pub mod feature;
 pub mod fence;
 pub mod files;
 pub mod floating_ip;
+pub mod history;
 pub mod host_network;
 pub mod job;
 pub mod job_tally;

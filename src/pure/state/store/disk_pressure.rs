@@ -146,6 +146,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             | Self::Report(_)
             | Self::Plan(_)
             | Self::Recover(_)
+            | Self::NoteRewind { .. }
             | Self::FormerManagerTold { .. }
             | Self::ChangeRoot { .. }
             | Self::EndRotation { .. }

@@ -16,6 +16,7 @@ use crate::objects::cluster::Cluster;
 use crate::objects::document::{Document, DocumentScope, TaskMetadata};
 use crate::objects::drill::Drill;
 use crate::objects::files::{Config, Secret};
+use crate::objects::history::History;
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::namespace::Namespace;
 use crate::objects::network::Network;
@@ -111,6 +112,8 @@ struct Stored {
     staged_commits: Vec<(OperationId, Arc<StagedCommit>)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drills: Vec<Arc<Drill>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    history: History,
 }
 
 impl State {
@@ -139,6 +142,7 @@ impl State {
             webhooks: self.webhooks.values().cloned().collect(),
             backed_up_at: self.backed_up_at,
             recovered_at: self.recovered_at,
+            history: self.history.clone(),
             trail: self.trail.to_stored(),
             local_networks: self.local_networks.values().cloned().collect(),
             attachments: self.attachments.values().cloned().collect(),
@@ -191,6 +195,7 @@ impl State {
             webhooks: table(stored.webhooks, |it| it.name.clone()),
             backed_up_at: stored.backed_up_at,
             recovered_at: stored.recovered_at,
+            history: stored.history,
             trail: AuditLog::from_stored(stored.trail),
             local_networks: table(stored.local_networks, |it| it.id),
             attachments: table(stored.attachments, |it| it.node),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use swarmr_net::quic::{Connection, FramedReceiver, FramedSender};
 use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSearch, Outcome};
-use swarmr_protocol::session::{Opening, ToAgent, ToManager};
+use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::assignment::{
@@ -104,12 +104,13 @@ impl Agent {
     ) -> Result<Option<ManagerAddr>> {
         let stream = timeout(deadline, connection.open_framed(FRAME_BYTES_MAX)).await??;
         let (mut sender, receiver) = stream.split();
-        let hello = Opening::Hello {
+        let hello = ToManager::Hello {
             addr: self.node.addr.clone(),
             description: self.node.description.clone(),
             applied: self.applied,
             is_twin: false,
             tables: self.progress.table_versions(),
+            held: None,
         };
         sender.send(codec::encode(&hello)?.into()).await?;
         let first = self.reports(&Vec::from_iter(self.tasks.clone()));

@@ -30,6 +30,8 @@ const LOCK: &str = "lock";
 const VERSION: &str = "VERSION";
 /// The directory that keeps the log of a replaced Raft group.
 const PREVIOUS_RAFT: &str = "raft.before";
+/// The directory that keeps a log whose history differed from the other managers'.
+const DIVERGED_RAFT: &str = "raft.diverged";
 const SUBDIRECTORIES: [&str; 4] = ["node", "tls", "raft", "agent"];
 
 /// The settings that a node needs to rejoin after a restart.
@@ -169,6 +171,7 @@ impl StateDirectory {
             // Delete the archived Raft log. Its key is being discarded, and may have been stored
             // unprotected.
             remove(&self.root.join(PREVIOUS_RAFT))?;
+            remove(&self.diverged_raft())?;
             for name in swarmr_agent::SEALED {
                 self.reencrypt_file(name)?;
             }
@@ -306,20 +309,39 @@ impl StateDirectory {
 
     /// Moves the log of a replaced group aside, in case it has to be inspected.
     pub(crate) fn archive_raft(&self) -> anyhow::Result<()> {
-        let path = self.raft();
-        if swarmr_raft::member_of(&path).is_none() {
-            return Ok(());
-        }
-        let previous = self.root.join(PREVIOUS_RAFT);
-        remove(&previous)?;
-        fs::rename(&path, previous).with_context(|| format!("cannot move {} aside", path.display()))
+        self.move_raft_to(&self.root.join(PREVIOUS_RAFT))
     }
 
     /// Moves the audit log next to the archived Raft log, because the new Raft group may reuse the
     /// record numbers.
     pub(crate) fn archive_audit(&self) -> anyhow::Result<()> {
-        let previous = self.root.join(PREVIOUS_RAFT).join("audit");
-        match fs::rename(self.audit(), previous) {
+        self.move_audit_to(&self.root.join(PREVIOUS_RAFT))
+    }
+
+    pub(crate) fn diverged_raft(&self) -> PathBuf {
+        self.root.join(DIVERGED_RAFT)
+    }
+
+    /// Moves a log that differs from the other managers' aside, with its audit records.
+    pub(crate) fn set_diverged_raft_aside(&self) -> anyhow::Result<()> {
+        if swarmr_raft::member_of(&self.raft()).is_none() {
+            return Ok(());
+        }
+        self.move_raft_to(&self.diverged_raft())?;
+        self.move_audit_to(&self.diverged_raft())
+    }
+
+    fn move_raft_to(&self, target: &Path) -> anyhow::Result<()> {
+        let path = self.raft();
+        if swarmr_raft::member_of(&path).is_none() {
+            return Ok(());
+        }
+        remove(target)?;
+        fs::rename(&path, target).with_context(|| format!("cannot move {} aside", path.display()))
+    }
+
+    fn move_audit_to(&self, parent: &Path) -> anyhow::Result<()> {
+        match fs::rename(self.audit(), parent.join("audit")) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(error).context("cannot move the audit log aside")
             }
@@ -344,6 +366,7 @@ impl StateDirectory {
         }
         remove(&self.next_raft())?;
         remove(&self.root.join(PREVIOUS_RAFT))?;
+        remove(&self.diverged_raft())?;
         remove(&self.audit())?;
         // Make the recreated directories durable. Otherwise a crash could lose them, together with
         // the files that the next cluster writes into them.

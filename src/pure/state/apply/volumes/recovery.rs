@@ -35,11 +35,11 @@ impl State {
     }
 
     /// Marks the nodes whose lists of volumes may be as old as the state.
-    pub(in crate::apply) fn await_volume_reports(&mut self, recovering: NodeId) {
+    pub(in crate::apply) fn await_volume_reports(&mut self, recovering: Option<NodeId>) {
         let ids: Vec<NodeId> = self.nodes().map(|node| node.id).collect();
         for id in ids {
             if let Some(node) = self.nodes.get_mut(&id).map(Arc::make_mut) {
-                let is_current = id == recovering && node.description.volumes.is_some();
+                let is_current = Some(id) == recovering && node.description.volumes.is_some();
                 // Older releases never list their volumes.
                 node.has_unreported_volumes =
                     !is_current && node.description.supports(Feature::VolumeBindings);
