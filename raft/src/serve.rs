@@ -25,7 +25,7 @@ use crate::read::Reader;
 use crate::snapshot::{IncomingFile, SnapshotStore};
 use crate::threads;
 use crate::timing::AdaptiveTiming;
-use crate::types::{Consensus, LeaderId, LogId, TypeConfig};
+use crate::types::{Consensus, LeaderId, LogId, TypeConfig, Vote};
 
 /// Handles incoming calls for one member.
 pub(crate) struct Server {
@@ -352,12 +352,34 @@ impl Server {
             return Err(Refusal::NotNow);
         }
         let _unanswered = PendingResponseGuard::new(self);
+        if let Some(last) = meta.last_log_id {
+            self.discard_superseded(vote, last).await?;
+        }
         let response = self
             .consensus
             .install_full_snapshot(vote, openraft::Snapshot { meta, snapshot })
             .await
             .map_err(stopped)?;
         Ok(Response::SnapshotDone(response))
+    }
+
+    /// Discards the uncommitted entries that a snapshot's `last` rules out, because they precede it but
+    /// have a later leader. openraft expects a snapshot to follow all that it replaces.
+    async fn discard_superseded(&self, vote: Vote, last: LogId) -> Result<(), Refusal> {
+        let first = self.log.first_after(last.leader_id);
+        if let Some(index) = first.filter(|index| *index < last.index) {
+            let conflicting = AppendEntriesRequest {
+                vote,
+                prev_log_id: Some(LogId { index, ..last }),
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            self.consensus
+                .append_entries(conflicting)
+                .await
+                .map_err(refusal)?;
+        }
+        Ok(())
     }
 }
 

@@ -138,6 +138,14 @@ impl Index {
         Fit::Consistent
     }
 
+    /// Returns the index of the first entry that a later leader than `leader` has written.
+    pub(super) fn first_after(&self, leader: LeaderId) -> Option<u64> {
+        let position = self
+            .slots
+            .partition_point(|slot| slot.id.leader_id <= leader);
+        Some(self.slots.get(position)?.id.index)
+    }
+
     fn next_index(&self) -> u64 {
         self.first + self.slots.len() as u64
     }

@@ -300,6 +300,11 @@ impl RaftLogReader<TypeConfig> for LogReader {
 }
 
 impl LogReader {
+    /// See [`Index::first_after`].
+    pub(crate) fn first_after(&self, leader: LeaderId) -> Option<u64> {
+        self.lock().first_after(leader)
+    }
+
     /// See [`Index::fit`].
     pub(crate) fn fit(&self, leader: LeaderId, ids: impl Iterator<Item = LogId>) -> Fit {
         self.lock().fit(leader, ids)
