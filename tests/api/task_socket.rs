@@ -128,6 +128,7 @@ async fn a_mount_of_the_sockets_directory_is_warned_about() {
 #[tokio::test]
 async fn a_compose_file_can_keep_the_bare_engine() {
     let server = Server::manager();
+    server.control.raise_level();
     let file = tempfile::NamedTempFile::new().unwrap();
     let deploy = async |mount: &str| {
         let text = format!(

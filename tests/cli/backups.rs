@@ -22,6 +22,7 @@ fn backing_up(states: &[Value]) -> Canned {
             &[(200, r#"{"ID":7}"#)],
         ),
         (VOLUMES, &responses),
+        ("GET /swarmr/v1/coverage", &[(200, "[]")]),
     ])
 }
 

@@ -31,7 +31,6 @@ pub(super) struct RecordedRequest {
     /// `GET /nodes`, with the query.
     pub(super) line: String,
     pub(super) request_id: String,
-    pub(super) registry_auth: String,
     pub(super) body: String,
 }
 
@@ -193,7 +192,6 @@ fn serve(
     }
     let mut length = 0;
     let mut request_id = String::new();
-    let mut registry_auth = String::new();
     loop {
         let mut header = String::new();
         if reader.read_line(&mut header).unwrap_or(0) == 0 || header.trim().is_empty() {
@@ -203,7 +201,6 @@ fn serve(
         match name.to_ascii_lowercase().as_str() {
             "content-length" => length = value.trim().parse().unwrap_or(0),
             "x-swarmr-request" => value.trim().clone_into(&mut request_id),
-            "x-registry-auth" => value.trim().clone_into(&mut registry_auth),
             _ => {}
         }
     }
@@ -226,7 +223,6 @@ fn serve(
     received.lock().unwrap().push(RecordedRequest {
         line,
         request_id,
-        registry_auth,
         body: String::from_utf8(body).unwrap(),
     });
     let response = format!(

@@ -146,6 +146,8 @@ fn own_responses(text: &str) -> Vec<(&'static str, Value)> {
     });
     vec![
         ("GET /swarmr/v1/routes", json!([route])),
+        ("GET /swarmr/v1/selector-services", json!([])),
+        ("GET /swarmr/v1/network-policies", json!([])),
         (
             "GET /swarmr/v1/routes/ca",
             json!({"Certificate": text.replace('\n', r"\n")}),

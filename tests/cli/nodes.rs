@@ -49,6 +49,7 @@ fn drain_reports_remaining_tasks_and_why() {
     let done = done.to_string();
     let daemon = Canned::start(&[
         ("POST /nodes/", &[(200, "")]),
+        ("GET /swarmr/v1/volumes", &[(200, r#"{"Volumes": []}"#)]),
         (
             "GET /nodes/",
             &[(200, &active), (200, &draining), (200, &done)],

@@ -110,10 +110,16 @@ fn stack_deploy_shows_urls() {
     let routed = "services: {web: {image: 'web:1', x-swarmr: {routes: [a.test=80]}}}";
     let mut listed = route("a.test", "/", "http://a.test");
     listed["Targets"][0]["ServiceName"] = "s_web".into();
+    let change = json!({"Action": "create", "Kind": "service", "Name": "s_web"});
     let daemon = Canned::with_json(&[
         ("GET /services", json!([])),
         ("GET /networks", json!([])),
-        ("POST /", json!({"ID": SERVICE, "Id": SERVICE})),
+        ("GET /swarmr/v1/stacks/s", json!({})),
+        (
+            "POST /swarmr/v1/stacks/s/plan",
+            json!({"Changes": [change]}),
+        ),
+        ("POST /swarmr/v1/stacks/s/apply", json!({"Release": 1})),
         ("GET /swarmr/v1/routes", json!([listed])),
     ]);
     std::fs::write(file.path(), routed).unwrap();

@@ -11,6 +11,26 @@ fn file(text: &str) -> (tempfile::TempDir, String) {
     (folder, path.display().to_string())
 }
 
+const APPLY: &str = "POST /swarmr/v1/stacks/s/apply";
+
+/// A daemon whose plan for the stack `s` creates these objects, given by kind and name.
+fn planning(created: &[(&str, &str)]) -> Canned {
+    let changes = created
+        .iter()
+        .map(|(kind, name)| json!({"Action": "create", "Kind": kind, "Name": name}));
+    let plan = json!({"Changes": Vec::from_iter(changes), "Digest": "planned"});
+    Canned::with_json(&[
+        ("GET /services", json!([])),
+        ("GET /networks", json!([])),
+        (
+            "GET /swarmr/v1/stacks/s",
+            json!({"Newest": {"Release": 4, "Status": "succeeded"}}),
+        ),
+        ("POST /swarmr/v1/stacks/s/plan", plan),
+        (APPLY, json!({"Release": 5})),
+    ])
+}
+
 #[test]
 fn files_are_checked_and_printed_without_a_daemon() {
     let (folder, path) =
@@ -50,20 +70,13 @@ fn files_are_checked_and_printed_without_a_daemon() {
 }
 
 #[test]
-fn changed_content_creates_a_new_secret_and_updates_services() {
+fn a_deployment_applies_the_plan_that_it_prints() {
     let (_folder, path) =
         file("services: {web: {image: 'web:1', secrets: [key]}}\nsecrets: {key: {content: new}}\n");
-    let existing_secrets = json!([{"ID": "old", "Version": {"Index": 5}, "Spec": {"Name": "s_key"}},
-        {"ID": "other", "Version": {"Index": 6}, "Spec": {"Name": "s_keys"}}]);
-    let refused = r#"{"message":"only updates to Labels are allowed: secret s_key is immutable"}"#;
-    let daemon = Canned::start(&[
-        ("GET /services", &[(200, "[]")]),
-        ("GET /networks", &[(200, "[]")]),
-        ("POST /networks/create", &[(201, r#"{"Id":"net"}"#)]),
-        ("GET /secrets", &[(200, &existing_secrets.to_string())]),
-        ("POST /secrets/old/update?version=5", &[(400, refused)]),
-        ("POST /secrets/create", &[(201, r#"{"ID":"new"}"#)]),
-        ("POST /services/create", &[(201, r#"{"ID":"web"}"#)]),
+    let daemon = planning(&[
+        ("network", "s_default"),
+        ("secret", "s_key.2"),
+        ("service", "s_web"),
     ]);
     let result = daemon.run(&["stack", "deploy", "-d", "-c", &path, "s"]);
     assert_eq!(result.code, 0, "{}", result.stderr);
@@ -71,45 +84,19 @@ fn changed_content_creates_a_new_secret_and_updates_services() {
         result.stdout,
         "Creating network s_default\nCreating secret s_key.2\nCreating service s_web\n"
     );
-    let received = daemon.received();
-    let body = |line: &str| -> Value {
-        let received = received
-            .iter()
-            .find(|received| received.line == line)
-            .unwrap();
-        serde_json::from_str(&received.body).unwrap()
-    };
-    assert_eq!(body("POST /secrets/create")["Data"], "bmV3");
-    let service = body("POST /services/create");
+    let request = daemon.sent(APPLY);
+    assert_eq!(request["Options"]["PlanDigest"], "planned");
+    assert_eq!(request["Options"]["After"], 4);
+    let stack = &request["Stack"];
+    assert_eq!(stack["Networks"][0]["Name"], "s_default");
+    assert_eq!(stack["Secrets"][0]["Name"], "s_key");
+    assert_eq!(stack["Secrets"][0]["Data"], "bmV3");
+    let service = &stack["Services"][0];
     assert_eq!(
         service["TaskTemplate"]["ContainerSpec"]["Secrets"],
-        json!([{"SecretID": "new", "SecretName": "s_key.2",
+        json!([{"SecretID": "", "SecretName": "s_key",
             "File": {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o444}}])
     );
-}
-
-#[test]
-fn deployment_without_a_history_succeeds_with_a_warning() {
-    let (_folder, path) = file("services: {web: {image: 'web:1'}}\n");
-    let too_low = "this operation needs level 4, but the cluster is at level 3";
-    for (status, message, reason) in [
-        (404, "page not found", "the daemon is too old; upgrade it"),
-        (409, too_low, too_low),
-    ] {
-        let refusal = json!({"message": message}).to_string();
-        let daemon = Canned::start(&[
-            ("GET /services", &[(200, "[]")]),
-            ("GET /networks", &[(200, "[]")]),
-            ("POST /networks/create", &[(201, r#"{"Id":"net"}"#)]),
-            ("POST /services/create", &[(201, r#"{"ID":"web"}"#)]),
-            ("POST /swarmr/v1/stacks/s/releases", &[(status, &refusal)]),
-        ]);
-        let result = daemon.run_line(&format!(
-            "stack deploy -d --resolve-image never -c {path} s"
-        ));
-        let warning = format!("warning: no history is kept of this change to stack s: {reason}\n");
-        assert_eq!((result.code, result.stderr), (0, warning));
-    }
 }
 
 #[test]
@@ -255,7 +242,7 @@ fn the_profile_flag_overrides_the_variable_and_a_directory_is_no_env_file() {
 }
 
 #[test]
-fn each_service_gets_its_own_registry_credentials_when_a_shared_volume_reorders_them() {
+fn each_service_gets_its_own_registry_credentials() {
     use base64::Engine as _;
 
     let (folder, path) = file(
@@ -265,12 +252,7 @@ fn each_service_gets_its_own_registry_credentials_when_a_shared_volume_reorders_
     // The users are "a" and "b".
     let logins = json!({"auths": {"a.test": {"auth": "YTpw"}, "b.test": {"auth": "Yjpw"}}});
     std::fs::write(folder.path().join("config.json"), logins.to_string()).unwrap();
-    let daemon = Canned::start(&[
-        ("GET /services", &[(200, "[]")]),
-        ("GET /networks", &[(200, "[]")]),
-        ("POST /networks/create", &[(201, r#"{"Id":"net"}"#)]),
-        ("POST /services/create", &[(201, r#"{"ID":"id"}"#)]),
-    ]);
+    let daemon = planning(&[("service", "s_b"), ("service", "s_a")]);
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .env_clear()
         .env("DOCKER_CONFIG", folder.path())
@@ -280,17 +262,15 @@ fn each_service_gets_its_own_registry_credentials_when_a_shared_volume_reorders_
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    let requests = daemon.received();
-    let created = requests
+    let request = daemon.sent(APPLY);
+    let logins = request["Stack"]["RegistryAuth"].as_object().unwrap();
+    let pairs: Vec<Value> = logins
         .iter()
-        .filter(|it| it.line == "POST /services/create");
-    let pairs: Vec<Value> = created
-        .map(|request| {
-            let spec: Value = serde_json::from_str(&request.body).unwrap();
-            let auth = base64::engine::general_purpose::URL_SAFE.decode(&request.registry_auth);
+        .map(|(service, login)| {
+            let auth = base64::engine::general_purpose::URL_SAFE.decode(login.as_str().unwrap());
             let auth: Value = serde_json::from_slice(&auth.unwrap()).unwrap();
-            json!([spec["Name"], auth["username"]])
+            json!([service, auth["username"]])
         })
         .collect();
-    assert_eq!(pairs, [json!(["s_b", "b"]), json!(["s_a", "a"])]);
+    assert_eq!(pairs, [json!(["s_a", "a"]), json!(["s_b", "b"])]);
 }

@@ -28,6 +28,7 @@ fn services(server: &Server) -> Vec<String> {
 #[tokio::test]
 async fn a_stack_is_checked_planned_and_deployed() {
     let (server, _) = with_web().await;
+    server.control.raise_level();
     let client = UiClient::with_role(&server, "operator").await;
     let wrong = FILE.replace("image", "imag");
     let (status, received) = send(&client, &wrong, "check").await;

@@ -1,9 +1,8 @@
 //! Redeploying and rolling back stacks in the web UI.
 
-use swarmr_state::ClusterVersion;
+use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
 
 use super::ui_client::{UiClient, assert_shows, attribute, form, text};
-use super::upgrade_to;
 use crate::api::harness::{Server, TestResponse};
 
 const DEPLOY: &str = "/page/stacks/deploy";
@@ -34,14 +33,26 @@ fn environment(server: &Server) -> Vec<String> {
     spec.task_template.container_spec.env.clone()
 }
 
+/// Ends the release as the leader would, so that the next one need not wait.
+fn finish_release(server: &Server) {
+    let state = server.control.state();
+    let step = ReleaseStep::Finish {
+        stack: "shop".to_owned(),
+        index: state.active_release("shop").unwrap().progress.index,
+        verdict: ReleaseVerdict::Converged,
+    };
+    server.control.apply(step.into());
+}
+
 /// Starts a manager with release 1 of `shop`. Also returns its file as the form shows it.
 async fn with_release() -> (Server, UiClient, String) {
     let server = Server::manager();
-    upgrade_to(&server, ClusterVersion::FOURTH);
+    server.control.raise_level();
     let client = UiClient::with_role(&server, "operator").await;
     let variables = "PASSWORD=first-password\nLEVEL=debug";
     let fields = [("file", FILE), ("variables", variables), ("do", "deploy")];
     submit(&client, DEPLOY, &fields).await.expect(303);
+    finish_release(&server);
     let page = client.get("/page/stacks/deploy?stack=shop").await;
     let page = text(&page.expect(200));
     assert_shows(&page, &["name=\"value-PASSWORD\"", "name=\"value-LEVEL\""]);

@@ -21,7 +21,7 @@ pub const MAX_REQUEST_BYTES: usize = 64 << 20;
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackStatus {
-    /// Whether the cluster plans and applies releases, which it does from format level 5.
+    /// Always true.
     pub applies_releases: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub newest: Option<StackRelease>,

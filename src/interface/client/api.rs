@@ -21,7 +21,7 @@ use swarmr_api_types::page::PageLinks;
 use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::protection::{FailoverPlan, Requested};
 use swarmr_api_types::registry::Registry;
-use swarmr_api_types::release::{ReleaseCheck, ReleaseCreated, StackRelease};
+use swarmr_api_types::release::{ReleaseCreated, StackRelease};
 use swarmr_api_types::release_plan::{ReleasePlan, StackStatus};
 use swarmr_api_types::revision::Revision;
 use swarmr_api_types::status::StatusReport;
@@ -129,10 +129,7 @@ endpoints! {
     }
     releases {
         list(stack): GET "/swarmr/v1/stacks/{stack}/releases" => Vec<StackRelease>;
-        create(stack): POST "/swarmr/v1/stacks/{stack}/releases" => ReleaseCreated;
         inspect(stack, number): GET "/swarmr/v1/stacks/{stack}/releases/{number}" => StackRelease;
-        finish(stack, number): POST "/swarmr/v1/stacks/{stack}/releases/{number}/finish" => ();
-        check(stack, number): GET "/swarmr/v1/stacks/{stack}/releases/{number}/check" => ReleaseCheck;
     }
     networks {
         list(): GET "/networks" => Vec<Network>;

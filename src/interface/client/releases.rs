@@ -1,18 +1,16 @@
 //! Requests for the releases of stacks.
 
-use swarmr_api_types::release::{ReleaseCreate, StackRelease};
+use swarmr_api_types::release::StackRelease;
 use swarmr_api_types::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
 
 use crate::deploy::RESOLVE_DEADLINE;
 use crate::{Client, ClientError, api};
 
 impl Client {
-    /// A daemon that does not know the endpoint applies no releases. It answers non-admins with 403.
+    /// A stack outside the caller's namespaces is not found, and counts as one without releases.
     pub async fn stack_status(&self, stack: &str) -> Result<StackStatus, ClientError> {
         match self.call(api::stacks::status(stack)).await {
-            Err(ClientError::Refused { status, .. })
-                if matches!(status.as_u16(), 403 | 404 | 501) =>
-            {
+            Err(ClientError::Refused { status, .. }) if status.as_u16() == 404 => {
                 Ok(StackStatus::default())
             }
             status => status,
@@ -51,38 +49,5 @@ impl Client {
     ) -> Result<StackRelease, ClientError> {
         let request = api::releases::inspect(stack, &number.to_string());
         self.call(request).await
-    }
-
-    /// Records the stack's present objects as its next release, and returns its number.
-    pub async fn create_release(
-        &self,
-        stack: &str,
-        create: &ReleaseCreate,
-    ) -> Result<u64, ClientError> {
-        let created = self.call(api::releases::create(stack).json(create)).await?;
-        Ok(created.release)
-    }
-
-    /// Has the daemon store a release's status, after the caller has waited for its services.
-    pub async fn finish_release(
-        &self,
-        stack: &str,
-        number: u64,
-        converged: bool,
-    ) -> Result<(), ClientError> {
-        let query = [("converged", if converged { "true" } else { "false" })];
-        let request = api::releases::finish(stack, &number.to_string()).query(&query);
-        self.execute(request).await
-    }
-
-    /// Returns what keeps the caller from restoring a release.
-    pub async fn check_release(
-        &self,
-        stack: &str,
-        number: u64,
-    ) -> Result<Vec<String>, ClientError> {
-        let request = api::releases::check(stack, &number.to_string());
-        let check = self.with_deadline(RESOLVE_DEADLINE).call(request).await?;
-        Ok(check.problems)
     }
 }

@@ -21,9 +21,6 @@ use crate::context::ViewContext;
 /// Number of items that a short list shows. The rest are only counted.
 const MAX_LIST_ITEMS: usize = 30;
 
-pub(crate) const NO_HISTORY: &str =
-    "The cluster keeps no releases until it has reached format level 4.";
-
 /// A rendered view.
 #[derive(Debug)]
 pub(crate) struct RenderedView {

@@ -42,7 +42,6 @@ use self::objects::standalone::NodeAttachments;
 use self::objects::tunnel::UsedAddresses;
 use self::objects::volume::{Volume, VolumeMove};
 
-pub use allocate::routes::route_conflict;
 pub use audit::log::AuditLog;
 pub use audit::record::Record;
 pub use command::origin::Origin;

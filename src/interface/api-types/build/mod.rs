@@ -238,7 +238,7 @@ pub struct BuiltImage {
     pub platform: Platform,
     /// The host name of the node that has the image.
     pub node: String,
-    /// That node's ID, for builds that read this image. Absent if its swarmr is too old for them.
+    /// That node's ID, for builds that read this image.
     #[serde(rename = "NodeID", skip_serializing_if = "is_default")]
     pub node_id: String,
     /// Host names of the nodes that cannot run the image, because their platform differs.

@@ -264,7 +264,7 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
     if is_project_name {
         let stack = short_names::unchecked_stack(context, &args.project)?;
         let status = context.client.stack_status(&stack).await?;
-        if status.applies_releases && status.newest.is_some() {
+        if status.newest.is_some() {
             return rotate_in_release(context, kind, &stack, &existing.id, &request).await;
         }
     }

@@ -64,11 +64,6 @@ impl<'a> ChangeLog<'a> {
             self.say(text);
         }
     }
-
-    /// Returns a dry run that reports no changes.
-    pub(super) const fn warnings_only(&self) -> Self {
-        Self::new(self.reporter, DeployMode::DryRun, true)
-    }
 }
 
 /// Formats a change as Docker does (`Creating service s_web`), or as `+ service s_web` in a dry run.

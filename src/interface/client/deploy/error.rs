@@ -1,4 +1,4 @@
-//! Errors of a stack deployment.
+//! Errors of a stack's deployment or rollback.
 
 use std::io;
 
@@ -19,4 +19,20 @@ pub enum DeployError {
     /// Progress could not be reported, for example because standard output is closed.
     #[error(transparent)]
     Output(#[from] io::Error),
+}
+
+/// The reason why a stack was not rolled back.
+#[derive(Debug, thiserror::Error)]
+pub enum RollbackError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(
+        "cannot roll back stack {stack} to release {release}, so nothing was changed: {}",
+        problems.join("; ")
+    )]
+    Impossible {
+        stack: String,
+        release: u64,
+        problems: Vec<String>,
+    },
 }

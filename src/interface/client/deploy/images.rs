@@ -1,6 +1,5 @@
 //! Resolves the image tags of a stack to digests.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -136,15 +135,14 @@ pub fn unpinned_warning(reason: &str) -> String {
     )
 }
 
-/// Pins the images of `services` concurrently. Returns a client for each service name, which sends that service's
-/// registry credentials. `existing` holds the stack's deployed services.
+/// Pins the images of `services` concurrently. `existing` holds the stack's deployed services.
 pub(super) async fn pin_all(
     options: &DeployOptions<'_>,
     services: &mut [ServiceSpec],
     existing: &[Service],
     built: &BuiltImages,
     change_log: &ChangeLog<'_>,
-) -> BTreeMap<String, Client> {
+) {
     let each = services.iter_mut().enumerate();
     let each = each.map(|(index, spec)| async move {
         let previous = existing
@@ -169,9 +167,8 @@ pub(super) async fn pin_all(
             spec.task_template.placement = explicit;
         }
         built.constrain(spec, change_log);
-        (spec.name.clone(), client)
     });
-    join_all(each).await.into_iter().collect()
+    join_all(each).await;
 }
 
 impl ResolvePolicy {

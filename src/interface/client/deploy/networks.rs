@@ -1,27 +1,21 @@
 //! The networks of a stack. Missing ones are created; existing ones are never updated.
 
-use std::collections::BTreeMap;
-
 use swarmr_api_types::network::{IpamConfig, NetworkIpam};
 use swarmr_api_types::{Network, NetworkCreate};
 use swarmr_compose::StackNetwork;
 use swarmr_spec::network::is_nodes_own;
 
 use super::DeployError;
-use super::change::{ChangeLog, Verb};
+use super::change::ChangeLog;
 use crate::{Client, api};
 
-/// Creates the missing networks. Returns the names of all networks by ID.
-pub(super) async fn ensure(
+/// Fails if an external network is missing, and warns about existing ones that differ.
+pub(super) async fn check(
     client: &Client,
     networks: &[StackNetwork],
-    change_log: &mut ChangeLog<'_>,
-) -> Result<BTreeMap<String, String>, DeployError> {
+    change_log: &ChangeLog<'_>,
+) -> Result<(), DeployError> {
     let known = client.call(api::networks::list()).await?;
-    let mut names: BTreeMap<String, String> = known
-        .iter()
-        .map(|network| (network.id.clone(), network.name.clone()))
-        .collect();
     for network in networks.iter().filter(|it| !is_nodes_own(&it.spec.name)) {
         let name = &network.spec.name;
         let existing = known
@@ -42,16 +36,10 @@ pub(super) async fn ensure(
                     name: name.clone(),
                 });
             }
-            None => {
-                if change_log.begin(Verb::Create, &format!("network {name}"), "")? {
-                    let request = api::networks::create().json(&body(network));
-                    let created = client.call(request).await?;
-                    names.insert(created.id, name.clone());
-                }
-            }
+            None => {}
         }
     }
-    Ok(names)
+    Ok(())
 }
 
 pub(super) fn body(network: &StackNetwork) -> NetworkCreate {

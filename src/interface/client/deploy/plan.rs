@@ -8,13 +8,15 @@ use swarmr_api_types::release_plan::{
     DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest, Rotation,
 };
 use swarmr_compose::{Stack, StackFile, advice_with_keys};
+use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::network::is_nodes_own;
-use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::release::{MAX_SOURCE_BYTES, ReleaseSource};
 
 use super::change::Verb;
-use super::release::{WITHOUT_FILES, limit_source};
 use super::{ChangeLog, DeployError, DeployOptions, RollbackError, files, networks, prepare};
 use crate::{Client, ClientError};
+
+const WITHOUT_FILES: &str = "the release is kept without its Compose files, because they exceed 512 KiB or their inline secrets cannot be removed";
 
 /// The changes of a deployment or a rollback, with the request that applies exactly those.
 #[derive(Debug)]
@@ -39,7 +41,7 @@ impl Plan {
         // Read first, so that a release that changes the images that are kept below makes this plan stale.
         let newest = client.stack_status(&stack.name).await?.newest;
         prepare(options, &mut stack, change_log).await?;
-        networks::ensure(client, &stack.networks, &mut change_log.warnings_only()).await?;
+        networks::check(client, &stack.networks, change_log).await?;
         let has_files = limit_source(&mut source);
         let own_networks = stack
             .networks
@@ -70,9 +72,7 @@ impl Plan {
         };
         let mut plan = Self::request(client, stack.name, request, newest).await?;
         if !has_files && plan.has_changes() {
-            plan.preview
-                .warnings
-                .push(format!("the release is {WITHOUT_FILES}"));
+            plan.preview.warnings.push(WITHOUT_FILES.to_owned());
         }
         Ok(plan)
     }
@@ -210,10 +210,18 @@ impl Plan {
     }
 }
 
+/// Drops the files if they are too large to be kept. Returns whether there are any.
+fn limit_source(source: &mut ReleaseSource) -> bool {
+    if JsonSize::of(source).bytes > MAX_SOURCE_BYTES {
+        source.files.clear();
+    }
+    !source.files.is_empty()
+}
+
 fn file_entry(file: &StackFile) -> Value {
     if file.external {
         json!({"Name": file.name})
     } else {
-        files::body(file, &file.name)
+        files::body(file)
     }
 }

@@ -2,20 +2,18 @@
 
 use hyper::{Response, StatusCode};
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{
-    ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy, deploy, record_release,
-};
+use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy};
 use swarmr_compose::{Finding, stack_name};
 use swarmr_http_server::{Body, Query, Refusal};
 
-use swarmr_state::{Feature, State};
+use swarmr_state::State;
 
 use super::ROLE;
 use super::draft::{Converted, Draft};
 use super::page;
 use super::progress::{Progress, ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use crate::auth::UiUser;
-use crate::parts::{NO_HISTORY, releases_path, stack_path};
+use crate::parts::{releases_path, stack_path};
 use crate::reply;
 
 /// The result of submitting the form.
@@ -26,7 +24,7 @@ pub(super) struct Outcome {
     pub(super) refusal: Option<Refusal>,
     /// The output of a dry run that succeeded.
     pub(super) plan: Option<Progress>,
-    /// The output of a deployment that failed, or whose release was not recorded.
+    /// The output of a deployment that failed.
     pub(super) applied: Option<Progress>,
 }
 
@@ -96,7 +94,6 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
         let message = format!("invalid stack name: {why}");
         return respond(Outcome::refused(StatusCode::BAD_REQUEST, message));
     }
-    let keeps_history = state.supports(Feature::StackHistory);
     if action != "deploy" || form.get("previewed").is_some() {
         let mut dry_run = run(ui_user, &draft, &converted, form, DeployMode::DryRun).await;
         if let Err(refusal) = dry_run.result {
@@ -106,7 +103,6 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
         if action != "deploy" || !dry_run.progress.was_previewed(form) {
             let notes = &mut dry_run.progress.notes;
             notes.extend(converted.redeployment.kept);
-            notes.extend((!keeps_history).then(|| NO_HISTORY.to_owned()));
             outcome.refusal = (action == "deploy").then(outdated_preview);
             outcome.plan = Some(dry_run.progress);
             return respond(outcome);
@@ -115,8 +111,6 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     let applied = run(ui_user, &draft, &converted, form, DeployMode::Apply).await;
     match applied.result {
         Err(refusal) => outcome.refusal = Some(refusal),
-        // The output has the reason.
-        Ok(None) if keeps_history && !applied.progress.changes.is_empty() => {}
         Ok(_) if draft.base.is_some() => return reply::redirect(&releases_path(name)),
         Ok(_) => return reply::redirect(&stack_path(name)),
     }
@@ -191,26 +185,11 @@ async fn run(
     let mut change_log = ChangeLog::new(&log, mode, false);
     let stack = converted.redeployment.stack.clone();
     let source = converted.source.clone();
-    let result = if state.supports(Feature::AtomicReleases) {
-        match Plan::deployment(
-            &options,
-            &ReleaseOptions::default(),
-            stack,
-            source,
-            &change_log,
-        )
-        .await
-        {
-            Ok(plan) => carry_out(&plan, &client, Some(form), &mut change_log).await,
-            Err(error) => Err(refusal_of(error)),
-        }
-    } else {
-        match deploy(&options, stack, &mut change_log).await {
-            Ok(deployment) => {
-                Ok(record_release(&client, &draft.name, source, &deployment, &change_log).await)
-            }
-            Err(error) => Err(refusal_of(error)),
-        }
+    let release_options = ReleaseOptions::default();
+    let plan = Plan::deployment(&options, &release_options, stack, source, &change_log).await;
+    let result = match plan {
+        Ok(plan) => carry_out(&plan, &client, Some(form), &mut change_log).await,
+        Err(error) => Err(refusal_of(error)),
     };
     Run {
         progress: log.finish(),

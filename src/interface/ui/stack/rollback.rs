@@ -3,11 +3,10 @@
 use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError, roll_back};
+use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError};
 use swarmr_http_server::{Body, Query, Refusal};
-use swarmr_state::Feature;
 
-use super::progress::{ProgressLog, Run, carry_out, outdated_preview, refusal_of};
+use super::progress::{ProgressLog, Run, carry_out, outdated_preview};
 use super::{ROLE, prefix};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
@@ -36,7 +35,6 @@ pub(crate) async fn respond(
     let has_changes = !progress.changes.is_empty();
     let refusal = match last.result {
         Err(refusal) => Some(refusal),
-        // If no release was recorded, the page shows the output, which has the reason.
         Ok(release) if is_confirmed && release.is_some() => {
             return reply::redirect(&releases_path(stack));
         }
@@ -75,24 +73,19 @@ async fn run(
     let log = ProgressLog::default();
     let mut change_log = ChangeLog::new(&log, mode, false);
     let refusal = |error| match error {
-        RollbackError::Deploy(error) => refusal_of(error),
-        error => Refusal {
+        RollbackError::Client(error) => error.into(),
+        error @ RollbackError::Impossible { .. } => Refusal {
             status: StatusCode::CONFLICT,
             message: error.to_string(),
         },
     };
-    let result = if ui_user.api_client.state().supports(Feature::AtomicReleases) {
-        let options = ReleaseOptions {
-            rollback_to: Some(to),
-            ..ReleaseOptions::default()
-        };
-        match Plan::rollback(&client, stack, &options).await {
-            Ok(plan) => carry_out(&plan, &client, form, &mut change_log).await,
-            Err(error) => Err(refusal(error)),
-        }
-    } else {
-        let rollback = roll_back(&client, stack, Some(to), &mut change_log).await;
-        rollback.map(|it| it.release).map_err(refusal)
+    let options = ReleaseOptions {
+        rollback_to: Some(to),
+        ..ReleaseOptions::default()
+    };
+    let result = match Plan::rollback(&client, stack, &options).await {
+        Ok(plan) => carry_out(&plan, &client, form, &mut change_log).await,
+        Err(error) => Err(refusal(error)),
     };
     Run {
         progress: log.finish(),

@@ -4,14 +4,13 @@ use maud::{Markup, html};
 use swarmr_api_types::release::{self, ReleaseStatus, ReleasedService, StackRelease};
 use swarmr_api_types::uri::encode;
 use swarmr_spec::release::ReleaseSource;
-use swarmr_state::Feature;
 
 use super::NotFound;
 use crate::context::ViewContext;
 use crate::credentials;
 use crate::parts::{
-    NO_HISTORY, Part, RenderedView, Tone, ago, count, facts, file_name, head, logs_path, paginate,
-    path, release_link, releases_path, service_link, short_digests, stack_path, state,
+    Part, RenderedView, Tone, ago, count, facts, file_name, head, logs_path, paginate, path,
+    release_link, releases_path, service_link, short_digests, stack_path, state,
 };
 use crate::stack::{ROLE, prefix};
 
@@ -41,8 +40,6 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
                 (head(&["Release", "Status", "Author", "Commit", "Time", "Actions"]))
                 tbody { @for release in &releases { (row(ctx, stack, release)) } }
             }
-        } @else if !ctx.state.supports(Feature::StackHistory) {
-            p { (NO_HISTORY) }
         } @else {
             p { "None yet. " code { "swarmr stack deploy" } " and the web UI record one whenever they change the stack." }
         }

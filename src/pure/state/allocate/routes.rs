@@ -318,7 +318,7 @@ fn check_own_routes(route: &HttpRoute, all: &[HttpRoute]) -> Result<(), Rejected
 }
 
 /// Explains why two services cannot have these routes, which must be for the same host.
-pub fn route_conflict(route: &HttpRoute, other: &HttpRoute) -> Option<String> {
+pub(crate) fn route_conflict(route: &HttpRoute, other: &HttpRoute) -> Option<String> {
     if route.pattern() != other.pattern() {
         return tls_conflict(route, other);
     }

@@ -3,12 +3,11 @@
 use clap::Args;
 use swarmr_api_types::coverage::{Coverage, DataKind};
 use swarmr_api_types::format::age;
-use swarmr_client::ClientError;
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::Context;
 use crate::output::data::Data;
-use crate::output::failure::{Exit, Failure};
+use crate::output::failure::Failure;
 use crate::output::format::{self, Columns, ListOptions};
 
 const COLUMNS: Columns = Columns {
@@ -33,12 +32,8 @@ pub(crate) struct CoverageArgs {
 }
 
 pub(super) async fn run(context: &Context, args: &CoverageArgs) -> Result<(), Failure> {
-    let all = context.client.coverage().await?;
-    let rows: Vec<Data> = all
-        .iter()
-        .filter(|it| is_in_scope(context, it))
-        .map(|it| row(it, context.now()))
-        .collect();
+    let all = select(context, context.client.coverage().await?);
+    let rows: Vec<Data> = all.iter().map(|it| row(it, context.now())).collect();
     let options = ListOptions {
         format: args.format.as_deref(),
         quiet: false,
@@ -48,12 +43,12 @@ pub(super) async fn run(context: &Context, args: &CoverageArgs) -> Result<(), Fa
 
 /// Returns the coverage of the mounts in scope.
 pub(in crate::commands) async fn mounts(context: &Context) -> Result<Vec<Coverage>, Failure> {
-    select(context, context.client.mount_coverage().await)
+    Ok(select(context, context.client.mount_coverage().await?))
 }
 
 /// Names everything in scope that has no backup.
 pub(super) async fn warn_of_gaps(context: &Context) -> Result<(), Failure> {
-    for row in select(context, context.client.coverage().await)? {
+    for row in select(context, context.client.coverage().await?) {
         if row.lacks_backup() {
             context.say(&format!(
                 "warning: {row} is not backed up: {}",
@@ -64,19 +59,9 @@ pub(super) async fn warn_of_gaps(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-fn select(
-    context: &Context,
-    response: Result<Vec<Coverage>, ClientError>,
-) -> Result<Vec<Coverage>, Failure> {
-    match response.map_err(Failure::from) {
-        Ok(rows) => Ok(rows
-            .into_iter()
-            .filter(|it| is_in_scope(context, it))
-            .collect()),
-        // The daemon is of an earlier release.
-        Err(failure) if failure.exit == Exit::NotFound => Ok(Vec::new()),
-        Err(failure) => Err(failure),
-    }
+fn select(context: &Context, mut rows: Vec<Coverage>) -> Vec<Coverage> {
+    rows.retain(|row| is_in_scope(context, row));
+    rows
 }
 
 fn is_in_scope(context: &Context, row: &Coverage) -> bool {

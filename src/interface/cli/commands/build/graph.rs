@@ -88,11 +88,6 @@ impl<'a> BuildGraph<'a> {
                 let base = &built[&input.source];
                 if input.is_additional_context {
                     job.add_built_context(input.name, base);
-                } else if base.node_id.is_empty() {
-                    context.say(&format!(
-                        "warning: service {} may get another build of {}, until swarmr is upgraded on all nodes",
-                        owner.service, input.name
-                    ));
                 } else {
                     job.add_base(input.name, base);
                 }

@@ -209,7 +209,7 @@ impl BuildJob {
         let body = chunks.chain(replies);
         let built = match context.client.build(&self.request, body).await {
             Ok(events) => follow(context, events, &agents, &contents, &mut log).await,
-            Err(error) => Err(refusal(error)),
+            Err(error) => Err(interruption(error)),
         };
         let built = built.map_err(|failure| match packed.try_recv() {
             Ok(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -281,20 +281,6 @@ async fn follow(
 }
 
 const RETRY_HINT: &str = "Run the command again. The finished steps of the build are cached.";
-
-fn refusal(error: ClientError) -> Failure {
-    match &error {
-        ClientError::Refused {
-            status: StatusCode::NOT_FOUND,
-            message,
-            ..
-        } if message.contains("page not found") => {
-            Failure::error("this daemon is too old to build images")
-                .next("Upgrade it. \"swarmr version\" shows its version.")
-        }
-        _ => interruption(error),
-    }
-}
 
 /// A lost connection cancels the build, so its outcome is known, unlike that of other writes.
 fn interruption(error: ClientError) -> Failure {

@@ -75,7 +75,6 @@ impl EntryPointFlags {
         } else if settings.command.is_none() {
             settings.secret = None;
         }
-        // An older manager refuses the key, even if it is empty.
         spec.swarmr.get_or_insert_default().entry_point =
             Some(settings).filter(|it| *it != EntryPoint::default());
         Ok(())

@@ -25,7 +25,7 @@ impl Handover {
             let hand_over = api::nodes::hand_over_images(node).json(&());
             handover = match context.client.call(hand_over).await.map_err(Failure::from) {
                 Ok(handover) => handover,
-                // An older daemon, or Docker.
+                // The daemon is Docker, or the next request reports that the node is unknown.
                 Err(failure) if failure.exit == Exit::NotFound => return Self(Vec::new()),
                 Err(failure) => {
                     return Self(vec![format!(

@@ -167,12 +167,8 @@ async fn open(
                 .container
                 .as_ref()
                 .is_some_and(|name| init_containers.contains(name));
-            // A daemon of an earlier release does not have the route.
-            if (options.since.is_some() || (selects_init && !options.previous))
-                && let Some(stream) =
-                    none_if_not_found(request(history(), Some(("service", id))).await)?
-            {
-                return Ok(stream);
+            if options.since.is_some() || (selects_init && !options.previous) {
+                return request(history(), Some(("service", id))).await;
             }
             request(api::services::logs(id), None).await
         }

@@ -14,7 +14,6 @@ use super::build::{self, BuildFlags, BuildSettings};
 use super::git;
 use super::images::ImageFlags;
 use super::release::ReleaseCommand;
-use super::sequential;
 use super::source::SourceFlags;
 use crate::commands::route;
 use crate::commands::service::run::URL_TIMEOUT;
@@ -201,9 +200,6 @@ async fn deploy(
         logins: images.logins(&stack.services).await?,
         prunes: release_options.prune,
     };
-    if !client.stack_status(command.stack).await?.applies_releases {
-        return Box::pin(sequential::deploy(command, &options, stack, source)).await;
-    }
     let change_log = ChangeLog::new(command.context, command.mode, command.is_quiet);
     let plan = async || {
         Ok(Plan::deployment(

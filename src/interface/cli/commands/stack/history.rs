@@ -3,8 +3,6 @@
 use clap::Args;
 use swarmr_api_types::format::age;
 use swarmr_api_types::release::StackRelease;
-use swarmr_client::ClientError;
-use swarmr_client::deploy::is_unknown_endpoint;
 use swarmr_compose::stack_name;
 use swarmr_spec::Timestamp;
 use swarmr_spec::release::GitCommit;
@@ -50,13 +48,10 @@ pub(super) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Fail
     let client = &context.client;
     let stack = &args.stack;
     if let Some(number) = args.release {
-        let release = client.stack_release(stack, number).await;
-        return show(context, release.map_err(request_failure)?);
+        let release = client.stack_release(stack, number).await?;
+        return show(context, release);
     }
-    let releases = client
-        .stack_releases(stack)
-        .await
-        .map_err(request_failure)?;
+    let releases = client.stack_releases(stack).await?;
     if releases.is_empty() {
         context.say(&format!(
             "stack {stack} has no releases: \"swarmr stack deploy\" records one when it changes the stack"
@@ -69,14 +64,6 @@ pub(super) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Fail
     let now = context.now();
     let rows: Vec<Data> = releases.iter().map(|it| row(it, now)).collect();
     context.print(&format::list(COLUMNS, &rows, options)?)
-}
-
-pub(super) fn request_failure(error: ClientError) -> Failure {
-    if is_unknown_endpoint(&error) {
-        Failure::error("the daemon is too old to keep the releases of stacks").next("Upgrade it.")
-    } else {
-        error.into()
-    }
 }
 
 fn row(release: &StackRelease, now: Timestamp) -> Data {

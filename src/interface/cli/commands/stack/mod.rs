@@ -12,7 +12,6 @@ mod release;
 mod remove;
 pub(crate) mod rollback;
 pub(super) mod rotation;
-mod sequential;
 pub(super) mod source;
 mod volumes;
 

@@ -118,7 +118,7 @@ impl ReleaseCommand<'_> {
         Ok(())
     }
 
-    pub(super) fn report_rollback(&self, to: u64, has_changes: bool) {
+    fn report_rollback(&self, to: u64, has_changes: bool) {
         let stack = self.stack;
         self.note(&match self.mode {
             _ if !has_changes => {
@@ -129,7 +129,7 @@ impl ReleaseCommand<'_> {
         });
     }
 
-    pub(super) fn report_unchanged(&self, unconverged: &[String]) {
+    fn report_unchanged(&self, unconverged: &[String]) {
         if unconverged.is_empty() {
             self.note("nothing to change");
         } else {

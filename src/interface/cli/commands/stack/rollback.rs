@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{DeployError, DeployMode, Plan, RollbackError, stack_services};
+use swarmr_client::deploy::{DeployMode, Plan, RollbackError, stack_services};
 use swarmr_compose::application::is_credential_name;
 use swarmr_compose::{StackFile, stack_name};
 use swarmr_spec::file::FileKind;
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
-use super::history::request_failure;
 use super::release::ReleaseCommand;
-use super::sequential;
 use crate::commands::project::ProjectArgs;
 use crate::commands::{service, short_names};
 use crate::connect::context::Context;
@@ -188,68 +186,55 @@ async fn roll_back(
         always_rolls_back: false,
     };
     let client = &context.client;
-    let restored = if client.stack_status(stack).await?.applies_releases {
-        let options = ReleaseOptions {
-            rollback_to: args.to,
-            run_migrations: args.run_migrations,
-            stop_migrations: args.stop_migrations,
-            ..ReleaseOptions::default()
-        };
-        let plan = async || {
-            let mut plan = Plan::rollback(client, stack, &options)
-                .await
-                .map_err(failure)?;
-            let Some(to) = plan.preview.rollback_to else {
-                return Ok(plan);
-            };
-            let mut refusals = Vec::new();
-            let older = older_secrets(context, stack, to).await?.join(", ");
-            if !older.is_empty() {
-                let message = format!("release {to} has other values for these secrets: {older}");
-                plan.preview.warnings.push(message.clone());
-                refusals.push(Failure::new(Exit::Denied, message).next(format!(
-                    "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
-                     the earlier code, and deploy it with today's secrets."
-                )));
-            }
-            let volumes = plan.preview.newer_volumes.join(", ");
-            if !volumes.is_empty() {
-                let message = format!(
-                    "a rollback runs no migration, so these volumes would keep newer files: {volumes}"
-                );
-                refusals.push(Failure::new(Exit::Denied, message).next(format!(
-                    "Nothing was changed. For a database or uploads, add --to {to}. For generated \
-                     files, add --run-migrations, which runs all migrations of release {to}."
-                )));
-            }
-            if on_mismatch == OnMismatch::Refuse {
-                Failure::join(refusals)?;
-            }
-            Ok(plan)
-        };
-        let plan = Box::pin(command.run(plan)).await?;
-        plan.preview.rollback_to.filter(|_| plan.has_changes())
-    } else {
-        Box::pin(sequential::roll_back(&command, args.to)).await?
+    let options = ReleaseOptions {
+        rollback_to: args.to,
+        run_migrations: args.run_migrations,
+        stop_migrations: args.stop_migrations,
+        ..ReleaseOptions::default()
     };
+    let plan = async || {
+        let mut plan = Plan::rollback(client, stack, &options)
+            .await
+            .map_err(failure)?;
+        let Some(to) = plan.preview.rollback_to else {
+            return Ok(plan);
+        };
+        let mut refusals = Vec::new();
+        let older = older_secrets(context, stack, to).await?.join(", ");
+        if !older.is_empty() {
+            let message = format!("release {to} has other values for these secrets: {older}");
+            plan.preview.warnings.push(message.clone());
+            refusals.push(Failure::new(Exit::Denied, message).next(format!(
+                "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
+                     the earlier code, and deploy it with today's secrets."
+            )));
+        }
+        let volumes = plan.preview.newer_volumes.join(", ");
+        if !volumes.is_empty() {
+            let message = format!(
+                "a rollback runs no migration, so these volumes would keep newer files: {volumes}"
+            );
+            refusals.push(Failure::new(Exit::Denied, message).next(format!(
+                "Nothing was changed. For a database or uploads, add --to {to}. For generated \
+                     files, add --run-migrations, which runs all migrations of release {to}."
+            )));
+        }
+        if on_mismatch == OnMismatch::Refuse {
+            Failure::join(refusals)?;
+        }
+        Ok(plan)
+    };
+    let plan = Box::pin(command.run(plan)).await?;
+    let restored = plan.preview.rollback_to.filter(|_| plan.has_changes());
     if let Some(to) = restored.filter(|_| command.waits()) {
         command.note(&format!("stack {stack} was rolled back to release {to}"));
     }
     Ok(())
 }
 
-pub(super) fn failure(error: RollbackError) -> Failure {
-    let message = error.to_string();
+fn failure(error: RollbackError) -> Failure {
     match error {
-        RollbackError::Deploy(DeployError::Client(error)) => request_failure(error),
-        RollbackError::Deploy(error) => error.into(),
-        RollbackError::NoHistory { .. } => Failure::new(Exit::NotFound, message).next(
-            "Only \"swarmr stack deploy\" and the web UI record them. \"swarmr service rollback\" rolls \
-             back one service.",
-        ),
-        RollbackError::NoTarget { stack } => Failure::new(Exit::NotFound, message).next(format!(
-            "Choose one from \"swarmr stack history {stack}\" with --to."
-        )),
+        RollbackError::Client(error) => error.into(),
         RollbackError::Impossible {
             stack,
             release,

@@ -154,18 +154,14 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
     }
 }
 
-/// Returns the volumes that are bound to a node, each with the tasks that mount it there. The list
-/// is empty if the daemon is too old to have volume bindings.
+/// Returns the volumes that are bound to a node, each with the tasks that mount it there.
 pub(crate) async fn bound_to(
     context: &Context,
     node: &str,
 ) -> Result<Vec<(String, Vec<String>)>, Failure> {
     let filters = serde_json::json!({"node": [node]}).to_string();
     let request = api::volumes::list().query(&[("filters", &filters)]);
-    let list = match context.call(request).await {
-        Err(failure) if failure.exit == Exit::NotFound => VolumeList::default(),
-        other => other?,
-    };
+    let list = context.call(request).await?;
     let bound = list.volumes.into_iter().filter_map(|volume| {
         let mut copies = volume.copies.into_iter();
         let copy = copies.find(|it| {

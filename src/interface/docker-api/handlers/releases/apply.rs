@@ -15,7 +15,7 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ConfigSpec, SecretSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
-use swarmr_state::{Feature, Op, Reply, State};
+use swarmr_state::{Op, Reply, State};
 
 use super::plan::{Planned, Planner};
 use super::request::Request;
@@ -38,7 +38,7 @@ pub(crate) async fn status(api: &Api, stack: &str) -> HandlerResult {
     let now = api.control.cluster_time(&state);
     let newest = state.newest_release(stack);
     reply::ok(&StackStatus {
-        applies_releases: state.supports(Feature::AtomicReleases),
+        applies_releases: true,
         newest: compute::in_place(|| newest.map(|it| wire::summary(&state, it, now))),
     })
 }

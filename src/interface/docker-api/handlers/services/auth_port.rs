@@ -8,7 +8,7 @@ use hyper::header::HeaderMap;
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::{Nanos, ServiceSpec};
 use swarmr_state::objects::service::Rollout;
-use swarmr_state::{Feature, State, Task};
+use swarmr_state::{State, Task};
 use tokio::time::timeout;
 
 use super::docker_wait::is_docker_cli;
@@ -26,10 +26,8 @@ pub(super) async fn check_request(
     headers: &HeaderMap,
     spec: &ServiceSpec,
 ) -> Result<Vec<String>, ApiError> {
-    // Such a client writes a stack's services one by one, and may update the other one next.
-    let is_sequential =
-        is_docker_cli(headers) || !api.control.local_state().supports(Feature::AtomicReleases);
-    if is_sequential && spec.stack().is_some() {
+    // Docker's CLI writes a stack's services one by one, and may update the other one next.
+    if is_docker_cli(headers) && spec.stack().is_some() {
         return Ok(Vec::new());
     }
     check(api, &[spec]).await
