@@ -257,7 +257,7 @@ def reference(keys: Json, kind: str, defined: Json) -> Json:
     source = keys.pop("source")
     name = defined[source]["name"]
     file = {"Name": keys.pop("target", source), "UID": keys.pop("uid", "0"), "GID": keys.pop("gid", "0")}
-    return {f"{kind}Name": name, f"{kind}ID": name, "File": file | {"Mode": int(keys.pop("mode", "444"), 8)}}
+    return {f"{kind}Name": name, "File": file | {"Mode": int(keys.pop("mode", "444"), 8)}}
 
 
 def mounts(keys: Json, volumes: Json) -> tuple[list[Json], Json]:

@@ -20,7 +20,16 @@ Json = dict[str, Any]
 
 # The name that `swarmr stack config` assumes.
 STACK = "stack"
-EXTERNAL = {"networks": ("outside", "real-name"), "secrets": ("token", "real-name"), "configs": ("real-name",)}
+EXTERNAL_NETWORKS = ("outside", "real-name")
+# The kind of the objects in each list of a release's request.
+KINDS = {
+    "Networks": "networks",
+    "Secrets": "secrets",
+    "Configs": "configs",
+    "Services": "services",
+    "SelectorServices": "selector-services",
+    "NetworkPolicies": "network-policies",
+}
 
 
 @dataclass(frozen=True)
@@ -74,7 +83,7 @@ def run(command: Sequence[str | Path], case: Case, directory: Path) -> Output:
 
 @contextmanager
 def recorder(socket: Path) -> Iterator[Json]:
-    """Serves an API that has only the external objects, and records what is created.
+    """Serves an API that has only the external networks, and records the builds and the release.
 
     A daemon would not show the contents of secrets, and would need cleaning between cases.
     """
@@ -85,20 +94,23 @@ def recorder(socket: Path) -> Iterator[Json]:
 
         def do_GET(self) -> None:
             kind = urlsplit(self.path).path.split("/")[-1]
-            self.respond([external_object(kind, name) for name in EXTERNAL.get(kind, ())])
+            if kind == STACK:
+                self.respond({"AppliesReleases": True})
+            else:
+                self.respond([external_network(name) for name in EXTERNAL_NETWORKS if kind == "networks"])
 
         def do_POST(self) -> None:
             if self.path.endswith("/builds"):
                 return self.build()
-            kind = urlsplit(self.path).path.split("/")[-2]
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            if self.path.endswith("/releases"):
+            if self.path.endswith("/plan"):
+                # A plan without changes would not be applied.
+                self.respond({"Changes": [{"Action": "create", "Kind": "stack", "Name": STACK}]})
+            elif self.path.endswith("/apply"):
+                created.update(describe_stack(body["Stack"]))
                 self.respond({"Release": 1})
-                return
-            created.setdefault(kind, {})[body["Name"]] = body
-            self.respond(
-                {"Id": body["Name"], "Warning": ""} if kind == "networks" else {"ID": body["Name"], "Warnings": []}
-            )
+            else:
+                self.send_error(404)
 
         def build(self) -> None:
             body = b""
@@ -152,7 +164,16 @@ def describe_build(body: bytes) -> Json:
     return build | {"Context": files["marker"].decode(), "Dockerfile": files[build["Dockerfile"]].decode()}
 
 
-def external_object(kind: str, name: str) -> Json:
-    if kind == "networks":
-        return {"Id": name, "Name": name, "Scope": "swarm", "Driver": "overlay", "Created": "2025-01-01T00:00:00Z"}
-    return {"ID": name, "Version": {"Index": 1}, "Spec": {"Name": name}}
+def describe_stack(stack: Json) -> Json:
+    """Returns the objects that a release would create, by kind and name."""
+    created: Json = {}
+    for key, kind in KINDS.items():
+        for body in stack[key]:
+            # A secret or config that has only a name is external.
+            if body.keys() != {"Name"}:
+                created.setdefault(kind, {}).setdefault(body["Name"], body)
+    return created
+
+
+def external_network(name: str) -> Json:
+    return {"Id": name, "Name": name, "Scope": "swarm", "Driver": "overlay", "Created": "2025-01-01T00:00:00Z"}
