@@ -44,9 +44,6 @@ pub enum Flows {
     /// the resolver. A new DNS query from the same source port would match the old entry and not be
     /// redirected.
     UnredirectedLookups(BTreeSet<IpAddr>),
-    /// UDP flows to port 53 of these gateways that were redirected to a resolver
-    /// that no longer listens.
-    RedirectedLookups(BTreeSet<IpAddr>),
     /// UDP flows that were balanced to these former backends, on these networks.
     Departed(UdpTargets, Vec<Range>),
     /// UDP flows and unanswered connections from these VIP ports to these former backends.
@@ -104,10 +101,6 @@ impl Flows {
             Self::UnredirectedLookups(gateways) => {
                 gateways.contains(&flow.original_destination)
                     && Self::Before(Protocol::Udp, 53).matches_flow(flow)
-            }
-            Self::RedirectedLookups(gateways) => {
-                let is_lookup = flow.protocol == Protocol::Udp.number() && flow.port == 53;
-                is_lookup && flow.dnat && gateways.contains(&flow.original_destination)
             }
         }
     }

@@ -9,7 +9,6 @@ use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::message::PlaneStats;
-use super::port_53;
 use crate::balance::{
     DesiredActivation, DesiredRelay, HeldSocket, HoldProblem, Holds, PortBinding,
 };
@@ -28,8 +27,6 @@ pub struct Plane {
     lingering_tunnel: Option<JoinHandle<()>>,
     fence: Option<Fence>,
     thaw: Option<AbortOnDropHandle<()>>,
-    /// The addresses on which `names` listens.
-    gateways: BTreeSet<Ipv4Addr>,
 }
 
 impl Plane {
@@ -75,8 +72,7 @@ impl Plane {
         server.set_fallback_upstreams(upstreams);
         server.set_table(table);
         let gateways = table.networks.iter().map(|network| network.gateway);
-        self.gateways = gateways.collect();
-        let problems = server.set_listeners(&self.gateways);
+        let problems = server.set_listeners(&gateways.collect());
         server.set_interceptions(table).await;
         Ok(problems)
     }
@@ -170,14 +166,6 @@ impl Plane {
         self.holds.share()
     }
 
-    /// Starts answering DNS on port 53 too. After a downgrade, the older daemon removes the rules
-    /// that redirect port 53 to the resolver.
-    pub(super) fn prepare_handover(&mut self) {
-        if let Some(names) = &mut self.names {
-            names.listen_on_port_53(port_53::HOLD_LIMIT);
-        }
-    }
-
     /// Takes over a predecessor's sockets.
     pub(super) fn adopt(&mut self, sockets: Vec<(HeldSocket, OwnedFd)>) {
         self.holds.adopt(sockets);
@@ -191,18 +179,14 @@ impl Plane {
     }
 
     /// Stops accepting new work, and returns when all existing clients are done.
-    pub(super) async fn retire(&mut self, successor_binds_port_53: bool) {
+    pub(super) async fn retire(&mut self) {
         self.tunnel = None;
         self.fence = None;
         let names = self.names.take();
-        let gateways = &self.gateways;
         let retire_dns = async {
-            let Some(names) = names else { return };
-            if successor_binds_port_53 && names.is_listening() {
-                tokio::time::sleep(port_53::LINGER).await;
-                port_53::flush_redirected_flows(gateways).await;
+            if let Some(names) = names {
+                names.retire().await;
             }
-            names.retire().await;
         };
         self.holds.release(&BTreeSet::new());
         // The daemon no longer notifies this process when a service scales up. Release the waiting

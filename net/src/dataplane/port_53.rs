@@ -1,27 +1,16 @@
-//! Handover of DNS to and from older data plane generations, whose resolver binds port 53 directly
-//! instead of relying on a NAT redirect.
+//! Handover of DNS from older data plane generations, whose resolver binds port 53 directly instead
+//! of relying on a NAT redirect. Such a process outlives its daemon, so an upgrade still meets it.
 //!
-//! Upgrade: the old process keeps port 53 until the daemon has sent the DNS table to the new
-//! process and has written the rules that redirect the port.
-//!
-//! Downgrade: the older daemon removes those rules before its own data plane process has a DNS
-//! table. This process therefore listens on port 53 from the handover until it shuts down.
+//! The old process keeps port 53 until the daemon has sent the DNS table to the new process and has
+//! written the rules that redirect the port.
 
-use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use crate::balance::Flows;
 use crate::dns::Table;
 
 /// The last generation whose resolver binds port 53.
 const LAST_GENERATION: u32 = 4;
-/// Maximum time that this process listens on port 53 after a handover begins, in case the new
-/// process never takes over.
-pub(super) const HOLD_LIMIT: Duration = Duration::from_secs(300);
-/// How long queries that were already redirected get to finish in a downgrade.
-pub(super) const LINGER: Duration = Duration::from_secs(2);
 
 /// Returns whether any of these control sockets belongs to a data plane process that binds port 53
 /// itself (generation `LAST_GENERATION` or older).
@@ -42,15 +31,6 @@ pub(super) async fn flush_flows(table: &Table) {
         .forget()
         .await
     {
-        tracing::warn!(%error, "cannot delete DNS conntrack entries; some lookups may fail until they expire");
-    }
-}
-
-/// Deletes the conntrack entries that still redirect DNS queries to this process's port. Used in a
-/// downgrade, where a query that reuses a source port would otherwise go to the closed port.
-pub(super) async fn flush_redirected_flows(gateways: &BTreeSet<Ipv4Addr>) {
-    let gateways = gateways.iter().map(|gateway| (*gateway).into());
-    if let Err(error) = Flows::RedirectedLookups(gateways.collect()).forget().await {
         tracing::warn!(%error, "cannot delete DNS conntrack entries; some lookups may fail until they expire");
     }
 }

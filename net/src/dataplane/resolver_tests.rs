@@ -63,7 +63,7 @@ async fn predecessor_is_retired_only_after_ports_and_dns_are_sent() {
     daemon.name(&table).await.unwrap();
     daemon.hold(&BTreeMap::new()).await.unwrap();
     assert!(socket_in(folder, OLD_GENERATION).exists());
-    assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
+    assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
 
     daemon.name(&table).await.unwrap();
     timeout(WAIT_LIMIT, predecessor).await.unwrap().unwrap();
@@ -73,23 +73,6 @@ async fn predecessor_is_retired_only_after_ports_and_dns_are_sent() {
         .await;
     assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
     UdpSocket::bind((Ipv4Addr::UNSPECIFIED, DNS_PORT)).unwrap();
-}
-
-#[tokio::test]
-async fn port_53_is_served_during_a_downgrade() {
-    isolate();
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let (predecessor, _stop) = start(GENERATION, folder);
-    send_dns_table(folder, GENERATION, &names(GATEWAY, WEB)).await;
-    drop(UdpSocket::bind((GATEWAY, DNS_PORT)).unwrap());
-    let (_successor, _stop) = start(OLD_GENERATION, folder);
-    wait_until_listening(OLD_GENERATION, folder).await;
-    assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
-
-    send_one(&socket_in(folder, GENERATION), &PlaneRequest::Retire).await;
-    assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
-    timeout(WAIT_LIMIT, predecessor).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
-use super::{Plane, handover, port_53};
+use super::{Plane, handover};
 use crate::balance::HeldSocket;
 use crate::error_chain;
 use crate::tunnel::{DesiredTunnel, Handover, TunnelError};
@@ -290,11 +290,7 @@ impl Server {
     }
 
     async fn hand_over(&self, stream: UnixStream) {
-        let sockets = {
-            let mut plane = self.plane.lock().await;
-            plane.prepare_handover();
-            plane.share()
-        };
+        let sockets = self.plane.lock().await.share();
         let sent = match stream.into_std() {
             Ok(stream) => {
                 tokio::task::spawn_blocking(move || handover::send_sockets(&stream, &sockets)).await
@@ -311,9 +307,8 @@ impl Server {
 
     async fn retire(&self) {
         self.unlink_socket();
-        let binds_port_53 = port_53::is_bound_by_any(&self.other_sockets());
         let mut plane = self.plane.lock().await;
-        if tokio::time::timeout(DRAIN_TIMEOUT, plane.retire(binds_port_53))
+        if tokio::time::timeout(DRAIN_TIMEOUT, plane.retire())
             .await
             .is_err()
         {

@@ -3,19 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::handler::{Handler, Shared};
 use super::intercept::Interceptors;
 use super::listener::Listener;
-use super::{Answered, DNS_PORT, Index, LISTEN_PORT, Table};
+use super::{Answered, Index, LISTEN_PORT, Table};
 
 /// The resolver cannot be started.
 #[derive(Debug, Error)]
@@ -34,9 +31,6 @@ pub struct ListenProblem {
 pub struct DnsServer {
     shared: Arc<Shared>,
     listeners: BTreeMap<Ipv4Addr, Listener>,
-    /// The task that owns temporary listeners on port 53.
-    port_53: Option<AbortOnDropHandle<()>>,
-    closing: CancellationToken,
     interceptors: Interceptors,
 }
 
@@ -48,8 +42,6 @@ impl DnsServer {
         Ok(Self {
             shared: Shared::new(Index::default(), upstreams),
             listeners: BTreeMap::new(),
-            port_53: None,
-            closing: CancellationToken::new(),
             interceptors: Interceptors::default(),
         })
     }
@@ -93,7 +85,7 @@ impl DnsServer {
             if self.listeners.contains_key(&address) {
                 continue;
             }
-            match self.listen(address, LISTEN_PORT) {
+            match self.listen(address) {
                 Ok(listener) => {
                     self.listeners.insert(address, listener);
                 }
@@ -106,33 +98,10 @@ impl DnsServer {
         problems
     }
 
-    pub(crate) fn is_listening(&self) -> bool {
-        !self.listeners.is_empty()
-    }
-
-    /// Also listens on port 53 of the current addresses, where that port is free,
-    /// for at most `duration`.
-    pub(crate) fn listen_on_port_53(&mut self, duration: Duration) {
-        let addresses = self.listeners.keys();
-        let listeners: Vec<Listener> = addresses
-            .filter_map(|address| self.listen(*address, DNS_PORT).ok())
-            .collect();
-        let closing = self.closing.clone();
-        self.port_53 = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            let _ = tokio::time::timeout(duration, closing.cancelled()).await;
-            join_all(listeners.into_iter().map(Listener::close)).await;
-        })));
-    }
-
     /// Closes the server after a short wait for queries in progress. Interception rules stay in
     /// place for the next resolver.
     pub async fn close(self) {
-        self.closing.cancel();
         join_all(self.listeners.into_values().map(Listener::close)).await;
-        if let Some(task) = self.port_53 {
-            // A failed task has no sockets left either.
-            let _ = task.await;
-        }
     }
 
     /// Closes after a successor has started. Interception rules are removed from
@@ -142,13 +111,13 @@ impl DnsServer {
         tokio::join!(interceptors.retire(), self.close());
     }
 
-    fn listen(&self, gateway: Ipv4Addr, port: u16) -> std::io::Result<Listener> {
+    fn listen(&self, gateway: Ipv4Addr) -> std::io::Result<Listener> {
         let handler = Handler {
             gateway,
             intercepted: None,
             shared: self.shared.clone(),
         };
-        Listener::open(SocketAddrV4::new(gateway, port), handler)
+        Listener::open(SocketAddrV4::new(gateway, LISTEN_PORT), handler)
     }
 }
 
