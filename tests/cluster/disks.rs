@@ -1,16 +1,21 @@
-//! Tests that this version starts on the state directory of each release's manager.
-//! `tests/golden/disk` created them.
+//! Tests that this version starts on the state directory of each release's manager, which
+//! `tests/golden/disk` created, and on those of a whole cluster.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use swarmr_state::ClusterVersion;
 use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::helpers::{
-    WAIT_LIMIT, config_names, containers_created_total, converged, image, run, settled,
+    WAIT_LIMIT, config_names, containers_created_total, converged, id, image, run, settled,
+};
+use super::upgrade::{
+    containers, current_binary, managers, previous_binary, stored_level, wait_for_newest_level,
 };
 
 /// The services on the disk, with their numbers of tasks.
@@ -53,7 +58,11 @@ fn disks_of_previous_releases_are_loaded() {
     let releases = fs::read_dir(formats).unwrap();
     let disks = releases.map(|release| release.unwrap().path().join("disk"));
     let disks: Vec<PathBuf> = disks.filter(|disk| disk.exists()).collect();
-    assert!(!disks.is_empty());
+    let levels = disks
+        .iter()
+        .map(|disk| stored_level(disk).unwrap().number());
+    let released = 1..=ClusterVersion::OLDEST_LIVE.number();
+    assert_eq!(BTreeSet::from_iter(levels), BTreeSet::from_iter(released));
     for disk in disks {
         let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
         let node = &local[0];
@@ -79,12 +88,45 @@ fn disks_of_previous_releases_are_loaded() {
         eventually("it behaves like a normal cluster", WAIT_LIMIT, || {
             let key = ["update", "--autolock"];
             node.swarmr(&key).and_then(Output::ok)?;
-            let version = fs::read_to_string(node.state_dir().join("VERSION"))?;
-            ensure!(version.trim() != "1", "level {version}");
+            let level = stored_level(&node.state_dir())?;
+            ensure!(level == ClusterVersion::NEWEST, "level {level}");
             Ok(())
         })
         .unwrap();
         let key = fs::read_to_string(node.state_dir().join("tls/node.pem")).unwrap();
         assert!(!key.contains("BEGIN PRIVATE KEY"), "the disk is sealed");
     }
+}
+
+#[test]
+#[ignore = "needs a release before the previous one: scripts/nightly"]
+fn an_older_cluster_is_upgraded_all_at_once_although_a_manager_is_late() {
+    let local = Local::new(previous_binary(), 4).unwrap();
+    local.form(3).unwrap();
+    settled(&managers(&local), 4).unwrap();
+    let late = &local[2];
+    let constraint = format!("--constraint node.id!={}", id(late).unwrap());
+    run(
+        &local[0],
+        &format!("service create -d --name web --replicas 6 {constraint} web:1"),
+    );
+    let before = containers(&converged(&local[0], "web", 6).unwrap());
+    run(&local[0], "update --hold-level");
+
+    for node in local.iter() {
+        node.kill().unwrap();
+        node.replace_program(current_binary());
+    }
+    for index in [3, 0, 1] {
+        local[index].start().unwrap();
+    }
+    eventually("the cluster accepts writes", WAIT_LIMIT, || {
+        let release_hold = ["update", "--hold-level=false"];
+        local[0].swarmr(&release_hold).and_then(Output::ok)
+    })
+    .unwrap();
+    late.start().unwrap();
+    wait_for_newest_level(&local);
+    settled(&managers(&local), 4).unwrap();
+    assert_eq!(containers(&converged(&local[0], "web", 6).unwrap()), before);
 }

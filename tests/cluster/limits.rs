@@ -14,6 +14,7 @@ use swarmr::state::codec;
 use swarmr::state::command::TaskReport;
 use swarmr::state::node::NodeDescription;
 use swarmr::state::task::TaskState;
+use swarmr_state::objects::level::Release;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 
@@ -221,11 +222,29 @@ fn hello_message(node: &LocalNode, hostname_bytes: usize) -> ToManager {
         addr: node.address(),
         description: NodeDescription {
             hostname: "x".repeat(hostname_bytes),
+            release: Some(Release::of_this_program()),
             ..NodeDescription::default()
         },
         applied: Stamp::default(),
         is_twin: false,
     }
+}
+
+#[test]
+fn a_node_older_than_the_previous_release_is_refused_a_session() {
+    let local = cluster(1, 2).unwrap();
+    let worker = &local[1];
+    worker.kill().unwrap();
+    let peer = PeerClient::with_identity_of(worker).unwrap();
+    let mut hello = hello_message(worker, 1);
+    if let ToManager::Hello { description, .. } = &mut hello {
+        description.release = None;
+    }
+    let refusal = format!("{:#}", peer.report(&local[0], &[hello]).unwrap_err());
+    assert!(
+        refusal.contains("too old for this cluster: install"),
+        "{refusal}"
+    );
 }
 
 #[test]

@@ -117,7 +117,7 @@ impl PeerClient {
                     frame = receiver.recv() => {
                         let frame = frame?.context("the leader ended the session")?;
                         match codec::decode::<ToAgent>(&frame)? {
-                            ToAgent::Assign(_) | ToAgent::AssignChunk { is_last: true, .. } => is_assigned = true,
+                            ToAgent::AssignChunk { is_last: true, .. } => is_assigned = true,
                             ToAgent::MayRun(1) => is_answered = true,
                             _ => {}
                         }

@@ -21,6 +21,7 @@ use swarmr::state::{ClusterVersion, Op, Origin, codec};
 use swarmr_net::identity::{NodeIdentity, Role};
 use swarmr_net::quic::{ConnectionLost, RefusalCode};
 use swarmr_protocol::upgrade::{ArtifactChunk, UpgradeStep};
+use swarmr_state::objects::level::Release;
 use testhosts::{LocalNode, eventually};
 
 use super::helpers::{
@@ -253,7 +254,10 @@ impl Attacker {
         Ok(vec![
             ToManager::Hello {
                 addr: victim.address(),
-                description: NodeDescription::default(),
+                description: NodeDescription {
+                    release: Some(Release::of_this_program()),
+                    ..NodeDescription::default()
+                },
                 applied: Stamp::default(),
                 is_twin: false,
             },

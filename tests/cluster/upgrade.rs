@@ -32,11 +32,10 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
     [2, 0, 1],
 ];
 const WORKER: usize = 3;
-/// A command that needs `NEW_FEATURE_LEVEL`. Replace it when a new level adds a command.
-const NEW_FEATURE: &str = "update --ready-port 8099";
-const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::FIFTH;
-/// Where `GET /swarm` shows what `NEW_FEATURE` has set.
-const NEW_FEATURE_FIELD: &str = "/Spec/Swarmr/EntryPoint/ReadyPort";
+/// A change that must work in a mixed cluster, and outlast every upgrade and downgrade.
+const SETTING: &str = "update --ready-port 8099";
+/// Where `GET /swarm` shows what `SETTING` has set.
+const SETTING_FIELD: &str = "/Spec/Swarmr/EntryPoint/ReadyPort";
 /// Delay between writes. It is short, because a fast host spends most of the test in elections.
 const PAUSE: Duration = Duration::from_millis(25);
 
@@ -56,8 +55,8 @@ fn previous_level() -> ClusterVersion {
     local[0].init().unwrap();
     let level = stored_level(&local[0].state_dir()).unwrap();
     assert!(
-        level <= ClusterVersion::NEWEST,
-        "SWARMR_FORMER has level {level}, which is newer than this release"
+        (ClusterVersion::OLDEST_LIVE..=ClusterVersion::NEWEST).contains(&level),
+        "SWARMR_FORMER has level {level}, so it cannot run beside this release"
     );
     level
 }
@@ -68,12 +67,12 @@ pub(crate) fn stored_level(state_dir: &Path) -> Result<ClusterVersion> {
     Ok(version.trim().parse()?)
 }
 
-fn managers(local: &Local) -> [&LocalNode; 3] {
+pub(super) fn managers(local: &Local) -> [&LocalNode; 3] {
     [&local[0], &local[1], &local[2]]
 }
 
 /// Maps each task to its container.
-fn containers(tasks: &[Value]) -> BTreeMap<String, String> {
+pub(super) fn containers(tasks: &[Value]) -> BTreeMap<String, String> {
     let containers = tasks.iter().map(|task| {
         let container = text(task, "/Status/ContainerStatus/ContainerID");
         (text(task, "/ID"), container)
@@ -138,7 +137,7 @@ fn assert_no_write_is_lost(local: &Local, written: &BTreeSet<String>) {
 }
 
 /// Waits until all state directories record the level of this release.
-fn wait_for_newest_level(local: &Local) {
+pub(super) fn wait_for_newest_level(local: &Local) {
     eventually(
         "all state directories record the newest level",
         WAIT_LIMIT,
@@ -159,7 +158,6 @@ fn upgrade_and_downgrade_in_every_order_lose_nothing() {
     let previous_binary = previous_binary();
     let previous_level = previous_level();
     let raises_level = previous_level < ClusterVersion::NEWEST;
-    let lacks_feature = previous_level < NEW_FEATURE_LEVEL;
 
     let local = Local::new(&previous_binary, 4).unwrap();
     local.form(3).unwrap();
@@ -178,13 +176,7 @@ fn upgrade_and_downgrade_in_every_order_lose_nothing() {
 
     let written = with_writes(&local, || {
         replace(&local, 0, current_binary());
-        if lacks_feature {
-            // New features wait for the other managers, so a downgrade remains possible.
-            let refusal = ["older swarmr runs on manager", "upgrade it there"];
-            command(NEW_FEATURE, 4, &refusal).verify(&local[0]).unwrap();
-        } else {
-            run(&local[0], NEW_FEATURE);
-        }
+        run(&local[0], SETTING);
         // Between releases of the same level, downgrades need no hold.
         if raises_level {
             run(&local[0], "update --hold-level");
@@ -202,9 +194,7 @@ fn upgrade_and_downgrade_in_every_order_lose_nothing() {
     for node in local.iter() {
         assert_eq!(stored_level(&node.state_dir()).unwrap(), previous_level);
     }
-    if lacks_feature {
-        release_hold(&local);
-    } else if raises_level {
+    if raises_level {
         run(&local[1], "update --hold-level=false");
     }
     wait_for_newest_level(&local);
@@ -221,25 +211,8 @@ fn upgrade_and_downgrade_in_every_order_lose_nothing() {
     assert_no_write_is_lost(&local, &written);
     for manager in managers(&local) {
         let cluster = manager.api().get("/swarm").unwrap();
-        assert!(cluster.pointer(NEW_FEATURE_FIELD).is_some(), "{cluster}");
+        assert!(cluster.pointer(SETTING_FIELD).is_some(), "{cluster}");
     }
-}
-
-/// Checks that only the hold blocks the new level, and releases it.
-fn release_hold(local: &Local) {
-    let held = ["is held", "--hold-level=false"];
-    // A manager reports its level in its session, shortly after it starts responding.
-    eventually("only the hold blocks the new level", WAIT_LIMIT, || {
-        command(NEW_FEATURE, 4, &held).verify(&local[1])
-    })
-    .unwrap();
-    run(&local[1], "update --hold-level=false");
-    eventually("the new features are available", WAIT_LIMIT, || {
-        local[2]
-            .swarmr(&NEW_FEATURE.split(' ').collect::<Vec<_>>())
-            .and_then(Output::ok)
-    })
-    .unwrap();
 }
 
 /// Checks that `previous_binary` refuses to start on any node, and that this release still starts afterwards.

@@ -4,12 +4,12 @@ use golden::{Form, Group};
 use swarmr_spec::entry_point::EntryPoint;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{ClusterSpec, NodeId};
+use swarmr_state::Op;
 use swarmr_state::assignment::{
     AssignedCommand, AssignedEntryPoint, AssignedFloatingIp, AssignedRouting, Candidate,
 };
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::floating_ip::FloatingIpReport;
-use swarmr_state::{ClusterVersion, Op};
 
 use super::check_sample;
 
@@ -33,7 +33,6 @@ fn entry_point_format_is_compatible_with_releases() {
         manager_token: None,
         unlock_key: None,
     };
-    assert_eq!(update.needs(), ClusterVersion::FIFTH);
     let entry_point = AssignedEntryPoint {
         are_all_cut_off: false,
         are_enough_ready: false,

@@ -343,7 +343,6 @@ fn manual_endpoint_formats_are_compatible_with_releases() {
         version: None,
         spec,
     };
-    assert_eq!(write.needs(), ClusterVersion::FOURTH);
     let mut group = Group::open("endpoints", Form::Named);
     check_sample(&mut group, "write", &write);
     group.finish();

@@ -178,9 +178,7 @@ impl Cluster {
         let changes = WorkQueue::new_leader()
             .pass(&self.state, Timestamp(1_000))
             .changes;
-        let op = Op::Plan(changes.clone());
-        self.state.permits(&op).unwrap();
-        self.apply(op);
+        self.apply(Op::Plan(changes.clone()));
         changes
     }
 

@@ -117,7 +117,7 @@ kinds! {
     FLOATING_IP_FAILING "floating-ip-failing" Warning 10 30
         "A node cannot run keepalived, or the command that moves a floating IP address fails there."
     KEEPALIVED_MISSING "keepalived-missing" Warning 30 0
-        "A node could hold a floating IP address, but lacks keepalived or runs an older swarmr."
+        "A node could hold a floating IP address, but lacks keepalived."
     ROUTE_ERRORS     "route-errors"     Warning  60     60
         "On at least one node, 10% or more of the responses of a service's route have a 5xx status."
     ROUTE_WITHOUT_BACKENDS "route-without-backends" Warning 60 30

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
+use swarmr_state::State;
 use swarmr_state::objects::protection::{self, BackupStatus, Replica};
-use swarmr_state::{Feature, State};
 
 use crate::destination::StoredBackup;
 use crate::volume_archive::VolumeRestored;
@@ -382,9 +382,6 @@ fn source_problem(name: &str, state: &State) -> Option<String> {
         None => "is no longer in the cluster",
         Some(node) if !node.responds() => "does not respond",
         Some(_) if state.is_volume_missing(name) => "has lost it",
-        Some(node) if !node.description.supports(Feature::VolumeProtection) => {
-            "runs a swarmr that is too old"
-        }
         Some(_) => return None,
     };
     let hostname = state.volume_host(name, bound);

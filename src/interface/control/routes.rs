@@ -26,14 +26,6 @@ pub fn list_routes(
         let key = (assigned.route.host(), assigned.route.pattern());
         groups.entry(key).or_default().push(assigned);
     }
-    let has_auth = (groups.values().flatten()).any(|it| it.route.forward_auth.is_some());
-    let mut nodes = state.nodes().filter(|node| has_auth && node.responds());
-    let outdated_node = nodes
-        .find(|node| !state.can_serve_routes(node))
-        .map(|node| {
-            let node = name(node);
-            format!("Node {node} serves no routes, because its swarmr is too old for forward-auth.")
-        });
     let routes = groups.into_iter().filter_map(|((host, path), group)| {
         let is_listed = group.iter().any(|it| is_selected(it.service, &host));
         // The services of a route agree on the options that matter here.
@@ -43,7 +35,6 @@ pub fn list_routes(
         let mut problems = backend_problems(state, &group);
         let auth_problem = group.first().and_then(|it| state.auth_outage(it));
         problems.extend(auth_problem.map(|why| format!("All requests are refused: {why}.")));
-        problems.extend(outdated_node.clone());
         if route.redirects() {
             problems.extend(certificate.as_ref().and_then(certificate_problem));
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
-use swarmr_state::{Feature, Rejected, State};
+use swarmr_state::{Rejected, State};
 
 use tokio::time::timeout;
 
@@ -30,7 +30,7 @@ pub async fn remove_copies(
     for node in nodes {
         let result = if !node.responds() {
             Err("the node does not respond".to_owned())
-        } else if purges && node.description.supports(Feature::VolumeRetention) {
+        } else if purges {
             let request = DeletionRequest::RemoveNow {
                 name: name.to_owned(),
             };

@@ -11,7 +11,7 @@ use swarmr_control::status::name;
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 use swarmr_spec::namespace::{DEFAULT, NamespaceRoles};
 use swarmr_spec::{ServiceId, Timestamp};
-use swarmr_state::{Feature, Node, Service, State, Task};
+use swarmr_state::{Node, Service, State, Task};
 
 use super::CONCURRENCY;
 use super::entry::{Entry, EntryDecoder, Origin};
@@ -145,10 +145,7 @@ pub(super) async fn list(context: &LogContext, scope: &Scope, containers: &Conta
         return listing;
     }
     let state = context.control.local_state();
-    let nodes = state
-        .nodes()
-        .filter(|node| node.description.supports(Feature::RetainedLogs));
-    let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
+    let nodes: Vec<Arc<Node>> = state.nodes().cloned().collect();
     let mut results = stream::iter(nodes)
         .map(|node| {
             let filter = LogFilter::Named(names.clone());

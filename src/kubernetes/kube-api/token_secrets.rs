@@ -10,7 +10,7 @@ use swarmr_kube_model::{Kind, Resource, k8s};
 use swarmr_spec::{ClientId, ServiceSpec};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::account_token::AccountToken;
-use swarmr_state::{DocumentKey, DocumentWrite, Feature, Op, State};
+use swarmr_state::{DocumentKey, DocumentWrite, Op, State};
 
 use crate::api::Api;
 use crate::auth::{Identity, verify_token};
@@ -36,8 +36,7 @@ pub(crate) struct TokenReader<'a> {
 impl TokenReader<'_> {
     /// Adds the tokens that the reader may have to the views of their Secrets.
     pub(crate) fn fill(&self, resource: &Resource, objects: &mut [Value]) {
-        // An older manager would accept a token whose Secret is gone.
-        if resource.kind != Kind::Secret || !self.state.supports(Feature::TokenSecrets) {
+        if resource.kind != Kind::Secret {
             return;
         }
         for secret in objects {
@@ -142,9 +141,7 @@ pub(crate) fn warnings(state: &State, write: &DocumentWrite) -> Vec<String> {
         else {
             continue;
         };
-        if !state.supports(Feature::TokenSecrets) {
-            warnings.push("no token is filled in below format level 5".to_owned());
-        } else if state.account_uid(&key.namespace, &account).is_none() {
+        if state.account_uid(&key.namespace, &account).is_none() {
             warnings.push(format!(
                 "no token is filled in until ServiceAccount {account} is created"
             ));

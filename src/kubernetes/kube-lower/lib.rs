@@ -26,7 +26,7 @@ use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_state::{DocumentScope, Op, State};
 
-use crate::cluster::{limit_range, namespace, node, protection, quota, storage, webhook};
+use crate::cluster::{limit_range, namespace, node, protection, quota, storage};
 use crate::lowering::Lowering;
 use crate::network::{endpoints, ingress, policy, service};
 use crate::workload::{autoscaler, budget, references, swarm, task};
@@ -132,7 +132,6 @@ fn admit(
     current: Option<&Value>,
 ) -> Result<(), Status> {
     let kind = lowering.resource.kind;
-    webhook::check_level(lowering, object)?;
     let custom = lowering.resource.custom.as_ref();
     lowering
         .lowered

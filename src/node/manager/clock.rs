@@ -14,7 +14,7 @@ use swarmr_plan::{ClockReading, SteadyClock};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_raft::Status;
 use swarmr_spec::{Nanos, Timestamp};
-use swarmr_state::{Feature, State};
+use swarmr_state::State;
 use tokio_util::sync::CancellationToken;
 
 use crate::peers::ask;
@@ -135,10 +135,6 @@ async fn synchronize(store: &Store, status: &Status) -> Duration {
         Ok(ControlResponse::SteadyTime(steady)) => {
             let halfway = Nanos(sent_at.0.midpoint(uptime().0));
             store.clock().steady.lock().set(steady, halfway);
-            SYNC_EVERY
-        }
-        // A leader of an older release does not know the request.
-        Ok(ControlResponse::Refused(_)) if !store.state().supports(Feature::ClockJumps) => {
             SYNC_EVERY
         }
         _ => RETRY_AFTER,

@@ -17,7 +17,7 @@ use crate::{Denied, Policy};
 /// The fields of roles and bindings that determine rights.
 const GRANT_FIELDS: [&str; 4] = ["rules", "aggregationRule", "roleRef", "subjects"];
 const TRUST_HINT: &str = "a controller is exempt if an admin has created its workload or token, \
-                          its role and its binding, at format level 5; restart pods that the \
+                          its role and its binding; restart pods that the \
                           workload has adopted, with `kubectl rollout restart`";
 
 impl Policy<'_> {

@@ -1,15 +1,13 @@
 //! A manager's steady time, and the detection of jumps of its wall clock.
 
 use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::State;
 use swarmr_state::command::TaskReport;
-use swarmr_state::{Feature, State};
 
 const SECOND: Nanos = Nanos::from_secs(1);
 /// How often steady time may absorb a difference of less than a second from the wall clock. The
 /// limit keeps a wall clock that stands still from stopping steady time too.
 const ABSORB_EVERY: Nanos = Nanos::from_secs(10);
-/// How long the wall clock must stay ahead before a cluster below format level 3 follows it.
-const FOLLOW_AFTER: Nanos = Nanos::from_secs(60);
 /// How far an agent's clock may be off before the times in its reports are replaced.
 const AGENT_TOLERANCE: Nanos = Nanos::from_secs(2);
 
@@ -28,8 +26,6 @@ pub struct SteadyClock {
     boot: Option<Timestamp>,
     /// The uptime before which no small difference is absorbed.
     absorb_at: Nanos,
-    /// The uptime since which the wall clock has been ahead, below format level 3.
-    ahead_since: Option<Nanos>,
 }
 
 impl SteadyClock {
@@ -63,12 +59,7 @@ impl SteadyClock {
     pub fn jump(&mut self, state: &State, reading: ClockReading) -> Option<Nanos> {
         let ClockReading { wall, uptime } = reading;
         let ahead = wall - state.to_cluster_time(self.start(state, reading));
-        // Below level 3, timers cannot be shifted. Schedules must not stay late for ever, so a
-        // lasting jump forward is counted as elapsed time there.
-        let is_stuck = ahead >= SECOND && !state.supports(Feature::ClockJumps);
-        self.ahead_since = is_stuck.then(|| self.ahead_since.unwrap_or(uptime));
-        let has_lasted = |since: Nanos| uptime.0 - since.0 >= FOLLOW_AFTER.0;
-        if ahead.0.saturating_abs() >= SECOND.0 && !self.ahead_since.is_some_and(has_lasted) {
+        if ahead.0.saturating_abs() >= SECOND.0 {
             // Absorb the remainder as soon as the jump is applied.
             self.absorb_at = uptime;
             let rounded = ahead.0.saturating_add(ahead.0.signum() * SECOND.0 / 2);
@@ -97,7 +88,6 @@ pub fn correct_report_times(state: &State, reports: &mut [TaskReport], now: Time
 #[cfg(test)]
 mod tests {
     use swarmr_spec::{Role, TaskId};
-    use swarmr_state::ClusterVersion;
     use swarmr_state::objects::task::TaskState;
     use swarmr_state::testing::{add_node, begun_by};
     use swarmr_state::{Command, Op};
@@ -116,11 +106,8 @@ mod tests {
         }
     }
 
-    fn cluster(level: ClusterVersion) -> State {
-        let mut node = add_node(1, Role::Manager);
-        let mut release = swarmr_state::objects::level::Release::of_this_program();
-        release.level = level;
-        node.description.release = Some(release);
+    fn cluster() -> State {
+        let node = add_node(1, Role::Manager);
         let mut state = State::default();
         let init = Op::InitCluster(Box::new(begun_by(node)));
         state.apply(1, Command::new(at(0), init));
@@ -129,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_jump_is_measured_and_does_not_move_steady_time() {
-        let mut state = cluster(ClusterVersion::THIRD);
+        let mut state = cluster();
         let mut clock = SteadyClock::default();
         assert_eq!(clock.jump(&state, reading(1_000, 500)), None);
         let ahead = reading(3_602_300, 1_500);
@@ -146,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_with_another_clock_continues_the_steady_time() {
-        let state = cluster(ClusterVersion::THIRD);
+        let state = cluster();
         let mut clock = SteadyClock::default();
         clock.set(at(10_000), Nanos::from_secs(70));
         let elected = reading(72_000, 72_000);
@@ -156,7 +143,7 @@ mod tests {
 
     #[test]
     fn after_a_reboot_a_later_clock_is_downtime_and_an_earlier_one_a_jump() {
-        let state = cluster(ClusterVersion::THIRD);
+        let state = cluster();
         assert_eq!(
             SteadyClock::default().jump(&state, reading(60_000, 0)),
             None
@@ -167,26 +154,10 @@ mod tests {
 
     #[test]
     fn frozen_wall_clock_does_not_stop_steady_time() {
-        let state = cluster(ClusterVersion::THIRD);
+        let state = cluster();
         let mut clock = SteadyClock::default();
         let first = (0..20).find_map(|tick| clock.jump(&state, reading(0, tick * 100)));
         assert_eq!(first, Some(Nanos::from_secs(-1)));
-    }
-
-    #[test]
-    fn below_level_3_only_a_lasting_jump_forward_is_followed() {
-        let state = cluster(ClusterVersion::SECOND);
-        let mut clock = SteadyClock::default();
-        let mut now_at = |wall, uptime| {
-            clock.jump(&state, reading(wall, uptime));
-            clock.now(&state, reading(wall, uptime))
-        };
-        assert_eq!(now_at(0, 0), at(0));
-        assert_eq!(now_at(3_601_000, 1_000), at(1_000));
-        assert_eq!(now_at(-3_600_000, 4_000), at(4_000));
-        assert_eq!(now_at(-3_500_000, 104_000), at(104_000));
-        assert_eq!(now_at(3_800_000, 200_000), at(200_000));
-        assert_eq!(now_at(3_860_000, 260_000), at(3_860_000));
     }
 
     #[test]
@@ -200,7 +171,7 @@ mod tests {
             err: String::new(),
             container: None,
         });
-        correct_report_times(&cluster(ClusterVersion::THIRD), &mut reports, at(5_000));
+        correct_report_times(&cluster(), &mut reports, at(5_000));
         assert_eq!(reports.map(|report| report.at), [at(6_000), at(5_000)]);
     }
 }

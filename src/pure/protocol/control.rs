@@ -82,24 +82,24 @@ pub enum ControlRequest {
     /// From a follower to the leader: handle these encoded `Propose` and `ProposeFor` requests
     /// concurrently. At most [`PROPOSALS_MAX`].
     ProposeBatch(Vec<Bytes>),
-    /// From a manager to a node of level 4 or higher: make a deletion final, or undo it.
+    /// From a manager to a node: make a deletion final, or undo it.
     VolumeDeletion(DeletionRequest),
     /// From any node to a manager: list the images that services refer to.
     NeededImages,
-    /// From a manager to a node of level 4 or higher: remove the images that the cluster has brought
+    /// From a manager to a node: remove the images that the cluster has brought
     /// there and no longer needs, and list them.
     PruneImages { dry_run: bool },
-    /// From a manager to a node of level 4 or higher: list the logs of removed containers.
+    /// From a manager to a node: list the logs of removed containers.
     RetainedLogs(LogFilter),
-    /// From a manager to a node of level 4 or higher: return a part of such a log.
+    /// From a manager to a node: return a part of such a log.
     RetainedLogPart { container: String, number: u32 },
-    /// From a manager to a node of level 4 or higher: perform a step of replacing its program.
+    /// From a manager to a node: perform a step of replacing its program.
     Upgrade(UpgradeStep),
-    /// From a manager to a node of level 4 or higher: store a part of an artifact for that.
+    /// From a manager to a node: store a part of an artifact for that.
     StoreArtifact(ArtifactChunk),
-    /// From a manager to a node of level 5 or higher: make room for a build of the image `name`.
+    /// From a manager to a node: make room for a build of the image `name`.
     PrepareBuild { name: String },
-    /// From a manager to a node of level 5 or higher: fetch an image from these nodes, and keep it.
+    /// From a manager to a node: fetch an image from these nodes, and keep it.
     /// Other images are removed only for one that is required.
     CopyImage {
         reference: String,

@@ -36,8 +36,7 @@ pub enum ToManager {
     /// Requests a lease for the node's strict tasks, which keep running only while the leader
     /// grants these requests. Carries the send time on the node's own clock.
     MayRun(u64),
-    /// Requests the leader's time, and carries the node's own time. Sent only if
-    /// `Assignment::level` shows that managers support this message.
+    /// Requests the leader's time, and carries the node's own time.
     AskTime(Timestamp),
     /// A wake-up request: clients on this node are waiting for these services, which have no task.
     /// Repeated while the clients wait. Only services that can scale to zero are reported. Such a
@@ -46,10 +45,10 @@ pub enum ToManager {
     /// The progress of a volume that is being moved to this node.
     Transfer(TransferReport),
     /// The tasks that this node's proxy has removed as backends, but to which it still has requests in
-    /// flight. Replaces the previous list. Sent from level 4.
+    /// flight. Replaces the previous list.
     RequestsInFlight(BTreeSet<TaskId>),
     /// The state of a replica that this node holds, or the result of a backup. Sent only for work in
-    /// the node's assignment, and therefore from level 4.
+    /// the node's assignment.
     Protection(ProtectionReport),
 }
 
@@ -107,7 +106,7 @@ impl FirstMessage {
 pub enum ToAgent {
     /// This manager is not the leader; connect to `leader` instead.
     Redirect { leader: Option<ManagerAddr> },
-    /// A complete assignment, for agents below level 3.
+    /// A complete assignment, which only a leader below level 3 sends. Agents refuse it.
     Assign(Box<Assignment>),
     /// Shows that the sender is still the leader.
     Heartbeat,
@@ -121,7 +120,7 @@ pub enum ToAgent {
     /// The response to `AskTime`.
     Time { asked: Timestamp, now: Timestamp },
     /// A piece of an encoded `AssignmentDelta`, which is relative to the previous one of this
-    /// session. Sent only to agents of level 3 or higher.
+    /// session.
     AssignChunk { bytes: Bytes, is_last: bool },
 }
 

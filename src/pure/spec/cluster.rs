@@ -104,22 +104,11 @@ impl ClusterSpec {
         routing.unwrap_or(&DEFAULT)
     }
 
-    /// Returns whether the spec has settings for HTTP routes.
-    pub fn sets_routing(&self) -> bool {
-        self.swarmr.as_ref().is_some_and(|it| it.routing.is_some())
-    }
-
     /// Returns the settings of the entry point, or their defaults if none are set.
     pub fn entry_point(&self) -> &EntryPoint {
         static DEFAULT: LazyLock<EntryPoint> = LazyLock::new(EntryPoint::default);
         let entry_point = self.swarmr.as_ref().and_then(|it| it.entry_point.as_ref());
         entry_point.unwrap_or(&DEFAULT)
-    }
-
-    /// Returns whether the spec has settings for the entry point.
-    pub fn sets_entry_point(&self) -> bool {
-        let extension = self.swarmr.as_ref();
-        extension.is_some_and(|it| it.entry_point.is_some())
     }
 
     /// Returns the names for the certificate of an API: its `own`, and the floating IP addresses.

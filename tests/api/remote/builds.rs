@@ -223,15 +223,11 @@ async fn a_build_streams_its_output_and_is_recorded() {
 }
 
 #[tokio::test]
-async fn a_manager_builds_on_its_own_engine_from_level_four() {
+async fn a_manager_builds_on_its_own_engine() {
     let server = Server::manager();
     let node = server.control.state().nodes().next().unwrap().id;
     let archive = String::from_utf8(archive(DOCKERFILE).to_vec()).unwrap();
     let body = format!("{{\"Name\":\"web\"}}\n{archive}");
-    let refusal = server.http_request("POST", BUILDS_PATH, &body).await;
-    let message = refusal.expect(503).message();
-    assert!(message.contains("eco1 needs a newer swarmr"), "{message}");
-
     upgrade(&server.control, node);
     server.control.raise_level();
     let response = server.http_request("POST", BUILDS_PATH, &body).await;

@@ -315,8 +315,7 @@ async fn an_operation_is_authorized_again_after_a_concurrent_update() {
 
 #[tokio::test]
 async fn an_update_cannot_name_the_version_of_a_later_write() {
-    // Below format level 3, the version is the only condition.
-    let cluster = RemoteManager::start().await;
+    let cluster = start().await;
     let control = &cluster.server.control;
     let operator = cluster.client("operator").await;
     cluster.service(&service("web", "plain")).await;

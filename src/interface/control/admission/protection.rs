@@ -5,8 +5,8 @@ use std::cell::LazyCell;
 use swarmr_spec::container::Mount;
 use swarmr_spec::protection::BackupPolicy;
 use swarmr_spec::{ClusterSpec, ServiceId, ServiceSpec};
+use swarmr_state::State;
 use swarmr_state::objects::volume::{Affinity, VolumeUse};
-use swarmr_state::{Feature, State};
 
 use super::AdmissionError;
 
@@ -37,12 +37,6 @@ pub(super) fn check_service(
             .is_some_and(|it| it.spec.path_backup(&mount.target) == spec.path_backup(&mount.target))
         {
             continue;
-        }
-        if !state.supports(Feature::BindMountBackups) {
-            return Err(AdmissionError::Refused(
-                "backups of bind mounts need a newer swarmr on all managers; upgrade them first"
-                    .to_owned(),
-            ));
         }
         check_destination(&policy, state)?;
     }
@@ -87,8 +81,7 @@ fn check_binding(
         users.any(|(service, used)| service.id != id && used.affinity == Affinity::Binds)
     };
     let is_unbound = !own.is_empty() && own.iter().all(|it| *it == Affinity::Preferred);
-    let needs_binding = mount.protection().replication_policy().is_some()
-        || !state.supports(Feature::UnboundVolumeBackups);
+    let needs_binding = mount.protection().replication_policy().is_some();
     let why = if own.contains(&Affinity::None) {
         "its data is not on a node's disk; remove the setting"
     } else if mount.read_only || !is_unbound || !needs_binding || is_bound_by_another() {

@@ -14,7 +14,7 @@ use swarmr_restic::{BackupLabel, Content, ErrorKind, Repository, StoredBackup};
 use swarmr_spec::protection::DestinationSpec;
 use swarmr_spec::{Digest, Timestamp, build, image};
 use swarmr_state::objects::protection::{Destination, ImageBackup, ImageBackups, ProtectionChange};
-use swarmr_state::{Feature, Op, Reply, State};
+use swarmr_state::{Op, Reply, State};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -127,7 +127,7 @@ impl<'a> ImageRun<'a> {
             });
             result = result.and(self.store_one(usage, known).await);
         }
-        if self.needed != destination.images && state.supports(Feature::ImageBackups) {
+        if self.needed != destination.images {
             result = result.and(self.record(&destination.name).await);
         }
         result?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use swarmr_spec::NodeId;
-use swarmr_state::{Feature, State};
+use swarmr_state::State;
 use tokio::time::{Instant, sleep};
 
 use crate::daemon::Control;
@@ -19,7 +19,6 @@ const DEADLINE: Duration = Duration::from_secs(15);
 /// Returns the nodes that should run a proxy, those that report no fault first.
 fn candidates(state: &State) -> Vec<NodeId> {
     let nodes = state.nodes().filter(|node| node.responds());
-    let nodes = nodes.filter(|node| node.description.supports(Feature::Routes));
     let mut nodes: Vec<_> = nodes.collect();
     nodes.sort_by_key(|node| !node.description.condition.proxy_faults.is_empty());
     nodes.iter().map(|node| node.id).collect()

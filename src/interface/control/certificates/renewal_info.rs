@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use instant_acme::{Account, Error};
 use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::State;
 use swarmr_state::objects::routing::{
     CertificateChange, IssuedCertificate, Renewal, RenewalReason, RouteCertificate,
 };
-use swarmr_state::{Feature, State};
 use tokio::time::{Instant, sleep};
 
 use super::acme_http::AcmeHttp;
@@ -59,10 +59,7 @@ pub(super) async fn follow(control: Arc<dyn Control>) {
 fn acme_certificates(
     state: &State,
 ) -> impl Iterator<Item = (&RouteCertificate, &IssuedCertificate)> {
-    let account = state
-        .acme_account()
-        .filter(|_| state.supports(Feature::EarlyRenewal));
-    account.into_iter().flat_map(|account| {
+    state.acme_account().into_iter().flat_map(|account| {
         state.route_certificates().filter_map(|stored| {
             let issued = stored
                 .issued

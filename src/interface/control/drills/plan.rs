@@ -9,7 +9,7 @@ use swarmr_spec::drill::BackupTest;
 use swarmr_spec::protection::Setting;
 use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{NodeId, ServiceSpec};
-use swarmr_state::{Feature, Node, Service, State};
+use swarmr_state::{Node, Service, State};
 
 use super::DrillError;
 use crate::coverage;
@@ -180,7 +180,6 @@ impl Group {
         let needed = bytes.saturating_add(bytes / 4);
         let eligible = state.nodes().filter(|node| {
             node.takes_tasks()
-                && node.description.supports(Feature::Drills)
                 && free_bytes(node).is_none_or(|free| free >= needed)
                 && self
                     .members

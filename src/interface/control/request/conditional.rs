@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use swarmr_access::rbac;
 use swarmr_state::objects::rejected::Kind;
-use swarmr_state::{DocumentScope, Feature, Op, Rejected, Reply, State};
+use swarmr_state::{DocumentScope, Op, Rejected, Reply, State};
 use tokio::time::sleep;
 
 use super::idempotency::IdempotentWrite;
@@ -34,13 +34,9 @@ impl RequestContext {
                 Some(state) => state,
                 None => self.read_and_check(&op, write).await?,
             };
-            let attempt = if state.supports(Feature::ConditionalWrites) {
-                Op::Conditional {
-                    seen: state.index(),
-                    op: Box::new(op.clone()),
-                }
-            } else {
-                op.clone()
+            let attempt = Op::Conditional {
+                seen: state.index(),
+                op: Box::new(op.clone()),
             };
             // All attempts have one operation ID, so at most one is applied.
             origin = origin.or_else(|| self.origin(&op, write));
@@ -82,9 +78,7 @@ impl RequestContext {
     fn sufficient_local_state(&self, op: &Op) -> Option<Arc<State>> {
         let is_plain = matches!(op, Op::WriteDocuments(it) if it.effects.is_empty());
         let state = is_plain.then(|| self.control.local_state())?;
-        let is_usable =
-            state.supports(Feature::ConditionalWrites) && self.check(op, &state).is_ok();
-        is_usable.then_some(state)
+        self.check(op, &state).is_ok().then_some(state)
     }
 }
 

@@ -201,8 +201,7 @@ impl RequestContext {
         self.commit(op, origin, &write).await.map(drop)
     }
 
-    /// Records in the audit log that the caller, an admin, has a node run another program. Below the
-    /// level that has such records, only this manager's log shows it.
+    /// Records in the audit log that the caller, an admin, has a node run another program.
     pub async fn record_upgrade(
         &self,
         node: NodeId,
@@ -216,11 +215,6 @@ impl RequestContext {
         };
         let write = self.new_write(None);
         let origin = self.origin(&op, &write);
-        if op.needs() > self.control.local_state().level() {
-            let by = origin.map(|it| it.by).unwrap_or_default();
-            tracing::info!(target: "swarmr::audit", by, %node, %artifact, "{}", stage.action());
-            return Ok(());
-        }
         self.commit(op, origin, &write).await.map(drop)
     }
 

@@ -2,7 +2,7 @@
 
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::Timestamp;
-use swarmr_state::{Feature, State};
+use swarmr_state::State;
 
 use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
 use super::{name, summarize_excess};
@@ -90,22 +90,6 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
                 cluster.id
             ),
             format!("start {name}; if it is permanently lost: swarmr node rm {name}; {abort_hint}"),
-        );
-    }
-    // Nodes of older releases never report which certificate they have.
-    let older = waiting
-        .iter()
-        .filter(|node| !node.is_down() && !node.description.supports(Feature::RootRotation));
-    for node in older {
-        let name = name(node);
-        report.problem(
-            ROOT_HELD_UP,
-            (name, None),
-            format!(
-                "the root CA rotation of cluster {} is blocked: swarmr on node {name} is too old to support it",
-                cluster.id
-            ),
-            format!("upgrade swarmr on {name}; {abort_hint}"),
         );
     }
     summarize_excess(report, first, "nodes block the rotation", abort_hint);

@@ -5,15 +5,12 @@ use std::net::IpAddr;
 
 use swarmr_api_types::status::{StatusFloatingIp, StatusReport};
 use swarmr_spec::entry_point::{CANDIDATE_LABEL, CANDIDATES_MAX};
-use swarmr_state::{Feature, Node, State};
+use swarmr_state::{Node, State};
 
 use super::alerts::{
     FLOATING_IP_DUPLICATE, FLOATING_IP_FAILING, FLOATING_IP_UNHELD, KEEPALIVED_MISSING,
-    PROXY_FAILING,
 };
 use super::{name, summarize_excess};
-
-const UPGRADE: &str = "upgrade swarmr on that node";
 
 pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let Some(cluster) = state.cluster() else {
@@ -32,17 +29,12 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     }
     let first = report.problems.len();
     for node in unequipped.into_values() {
-        let (why, next) = if !node.description.supports(Feature::FloatingIps) {
-            ("its swarmr is too old", UPGRADE)
-        } else {
-            (
-                "keepalived is not installed",
-                "run apt-get install keepalived there",
-            )
-        };
         let name = name(node);
-        let what = format!("node {name} cannot hold a floating IP address: {why}");
-        let next = format!("{next}, or give it the label {CANDIDATE_LABEL}=false");
+        let what =
+            format!("node {name} cannot hold a floating IP address: keepalived is not installed");
+        let next = format!(
+            "run apt-get install keepalived there, or give it the label {CANDIDATE_LABEL}=false"
+        );
         report.problem(KEEPALIVED_MISSING, (name, None), what, next);
     }
     summarize_excess(
@@ -64,10 +56,6 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
             report.warnings.push(format!(
                 "node {name}: its label {CANDIDATE_LABEL}={value} has no effect: expected true or false"
             ));
-        }
-        if settings.ready_port.is_some() && !node.description.supports(Feature::ReadinessPort) {
-            let what = format!("node {name}: its swarmr is too old for the readiness endpoint");
-            report.problem(PROXY_FAILING, (name, None), what, UPGRADE.to_owned());
         }
     }
 }

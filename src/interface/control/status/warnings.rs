@@ -199,6 +199,12 @@ fn warn_of_versions(state: &State, report: &mut StatusReport) {
             "upgrade the remaining nodes",
         );
         report.warnings.push(what);
+        // Their sessions are refused, so they are down, or about to be.
+        let present = state.nodes().filter(|node| !node.status.has_left());
+        let too_old = present.filter_map(|node| node.description.check_release().err());
+        report
+            .warnings
+            .extend(too_old.take(MAX_LISTED).map(|error| error.to_string()));
     }
     if state.cluster().is_some_and(|it| it.spec.holds_level())
         && state.level() < ClusterVersion::NEWEST

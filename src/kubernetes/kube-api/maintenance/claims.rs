@@ -10,7 +10,7 @@ use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_state::objects::volume::{BindProgress, VolumeAction};
 use swarmr_state::{
-    Document, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Feature, Op, State,
+    Document, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Op, State,
 };
 
 use super::commit;
@@ -74,10 +74,7 @@ fn retain_volume(state: &State, claim: &Document) -> Option<DocumentWrite> {
     let is_stored = state
         .document(&DocumentKey::new(resource.key(), "", &name))
         .is_some();
-    if is_stored
-        || !state.supports(Feature::PersistentVolumes)
-        || !is_retained(state, &claim.json())
-    {
+    if is_stored || !is_retained(state, &claim.json()) {
         return None;
     }
     let view = swarmr_kube_view::get(state, resource, "", &name)?;

@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{claim_volume, uid};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::job::Removal;
-use swarmr_state::{DocumentKey, Feature, Op, State};
+use swarmr_state::{DocumentKey, Op, State};
 
 use super::documents::{change, edit, removal, write_of};
 use super::{Outcome, Plan};
@@ -202,17 +202,10 @@ fn finalizers_for(
         resource.kind,
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::Job | Kind::CronJob
     );
-    let obstacle = if state.document(&key_of(resource, current)).is_none() {
-        Some("pods cannot outlive a Job of a CronJob; delete it in the background or foreground")
-    } else if !state.supports(Feature::OrphanedPods) {
-        Some("pods cannot outlive their workload below format level 5; upgrade all managers")
-    } else {
-        None
-    };
-    if let Some(why) = obstacle
-        && has_pods
-        && all.iter().any(|it| it == ORPHAN)
-    {
+    let is_of_cron_job = state.document(&key_of(resource, current)).is_none();
+    if is_of_cron_job && has_pods && all.iter().any(|it| it == ORPHAN) {
+        let why =
+            "pods cannot outlive a Job of a CronJob; delete it in the background or foreground";
         let error = FieldError::forbidden("propagationPolicy", why);
         return Err(invalid_option("DeleteOptions", &error));
     }

@@ -9,7 +9,7 @@ use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
-use swarmr_state::{Document, DocumentChange, DocumentContent, DocumentWrite, Feature, State};
+use swarmr_state::{Document, DocumentChange, DocumentContent, DocumentWrite, State};
 
 use crate::object::{finalizers, key_of};
 
@@ -77,7 +77,7 @@ pub(super) fn change(
 
 /// Records which documents only admins control. An admin's edit does not take over an operator's
 /// object, because the rest of it is still the operator's choice.
-pub(super) fn record_author(write: &mut DocumentWrite, caller: &Caller, state: &State) {
+pub(super) fn record_author(write: &mut DocumentWrite, caller: &Caller) {
     for change in &mut write.changes {
         let Some(content) = &mut change.content else {
             continue;
@@ -86,11 +86,7 @@ pub(super) fn record_author(write: &mut DocumentWrite, caller: &Caller, state: &
             // Here the record confers no trust, and a controller's status update must not end it.
             Some(_) if swarmr_access::routes_traffic(&change.key) => content.by_admin,
             Some(_) => content.by_admin && caller.is_trusted(),
-            None => {
-                caller.role() == ClientRole::Admin
-                    && state.supports(Feature::TrustedControllers)
-                    && records_author(&change.key, content)
-            }
+            None => caller.role() == ClientRole::Admin && records_author(&change.key, content),
         };
     }
 }

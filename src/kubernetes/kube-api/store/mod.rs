@@ -184,7 +184,7 @@ impl Transaction<'_> {
         dry_run_first: bool,
     ) -> Result<(Option<Op>, Plan), Status> {
         if let Some(write) = &mut planned.write {
-            documents::record_author(write, &self.context.caller, state);
+            documents::record_author(write, &self.context.caller);
             planned
                 .warnings
                 .extend(token_secrets::warnings(state, write));

@@ -7,4 +7,3 @@ pub(crate) mod node;
 pub(crate) mod protection;
 pub(crate) mod quota;
 pub(crate) mod storage;
-pub(crate) mod webhook;

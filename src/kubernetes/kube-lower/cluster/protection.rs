@@ -8,7 +8,7 @@ use swarmr_kube_model::names::PROVISIONER;
 use swarmr_kube_model::{FieldError, Kind, Status, k8s};
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::{BackupPolicy, ProtectionSpec, ReplicationPolicy, Setting};
-use swarmr_state::{Document, DocumentKey, Feature, State};
+use swarmr_state::{Document, DocumentKey, State};
 
 use super::storage::{class_of, field_that_needs_a_volume};
 use crate::lowering::Lowering;
@@ -55,7 +55,7 @@ fn of_class(class: &Value) -> ProtectionSpec {
 
 /// Returns the settings to record with an object's document.
 pub fn protection_of(state: &State, kind: Kind, object: &Value) -> ProtectionSpec {
-    if kind != Kind::PersistentVolumeClaim || !state.supports(Feature::VolumeProtection) {
+    if kind != Kind::PersistentVolumeClaim {
         return ProtectionSpec::default();
     }
     let claim = k8s::PersistentVolumeClaim::new(object);
@@ -193,11 +193,6 @@ impl Source<'_> {
         let Some(text) = text.filter(|_| text != self.previous.find(key)) else {
             return Ok(None);
         };
-        if !self.lowering.state.supports(Feature::VolumeProtection) {
-            let why =
-                "replicas and backups need format level 4; finish upgrading the managers first";
-            return Err(self.lowering.refused(self.path_of(key), why));
-        }
         let setting = text.parse::<Setting<T>>().map_err(|error| {
             let error =
                 FieldError::invalid(self.path_of(key), &Value::from(text), error.to_string());

@@ -5,7 +5,7 @@ use swarmr_kube_model::storage::{NO_PROVISIONER, is_shared, provisions_local_vol
 use swarmr_kube_model::{DEFAULT_STORAGE_CLASS, Kind, Status, k8s};
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_state::objects::volume::{PersistentVolume, Storage, VolumeSource};
-use swarmr_state::{Document, DocumentKey, Feature, State};
+use swarmr_state::{Document, DocumentKey, State};
 
 use super::limit_range;
 use crate::lowering::Lowering;
@@ -90,9 +90,6 @@ pub fn storage_of(state: &State, kind: Kind, object: &Value) -> Option<Storage> 
 }
 
 fn claim_storage(state: &State, claim: k8s::PersistentVolumeClaim<'_>) -> Option<Storage> {
-    if !state.supports(Feature::PersistentVolumes) {
-        return None;
-    }
     let metadata = claim.metadata();
     let local = claim_volume(metadata.namespace(), metadata.name());
     // The local volume that an earlier claim of this name has left behind.
@@ -165,11 +162,6 @@ pub(crate) fn admit_claim(
     };
     let stored = document.json();
     let stored = k8s::PersistentVolumeClaim::new(&stored).spec();
-    if !lowering.state.supports(Feature::PersistentVolumes)
-        && !claim.spec().volume_name().is_empty()
-    {
-        return Err(needs_level(lowering, "spec.volumeName".to_owned()));
-    }
     if stored.resources() == claim.spec().resources() {
         return Ok(());
     }
@@ -178,12 +170,6 @@ pub(crate) fn admit_claim(
         return Err(lowering.forbidden(why));
     }
     limit_range::check_claim(lowering, claim)
-}
-
-fn needs_level(lowering: &Lowering<'_>, path: String) -> Status {
-    let why =
-        "this needs a PersistentVolume, and so format level 4; finish upgrading the managers first";
-    lowering.refused(path, why)
 }
 
 /// Checks a new claim or a template, and reports what it waits for. `path` leads to its spec.
@@ -196,10 +182,6 @@ pub(crate) fn check_claim(
     lowering.guard(Kind::StorageClass.key(), "");
     lowering.guard(Kind::PersistentVolume.key(), "");
     let field = field_that_needs_a_volume(claim);
-    let has_volumes = state.supports(Feature::PersistentVolumes);
-    if let Some(field) = field.filter(|_| !has_volumes) {
-        return Err(needs_level(lowering, format!("{path}.{field}")));
-    }
     if field == Some("volumeName") || has_match(state, claim) {
         return Ok(());
     }
@@ -210,7 +192,6 @@ pub(crate) fn check_claim(
         .as_ref()
         .map(|it| k8s::StorageClass::new(it).provisioner())
     {
-        Some(NO_PROVISIONER) if !has_volumes => return Err(needs_level(lowering, class_path)),
         // The class promises storage that does not exist here, such as an encrypted cloud disk.
         Some(provisioner)
             if provisioner != NO_PROVISIONER && !provisions_local_volumes(provisioner) =>
@@ -232,7 +213,7 @@ pub(crate) fn check_claim(
              matches it; create an nfs volume, or use ReadWriteOnce"
         ),
         Some(_) => return Ok(()),
-        None if !has_volumes || has_local_class(state, claim) => format!(
+        None if has_local_class(state, claim) => format!(
             "{class_path}: there is no StorageClass {name:?}, so the data is stored on the node of the first pod"
         ),
         None => format!(

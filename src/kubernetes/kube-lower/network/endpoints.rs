@@ -13,7 +13,7 @@ use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::qualify;
 use swarmr_spec::selector::{ManualEndpoint, SelectorServiceSpec};
-use swarmr_state::{Feature, State};
+use swarmr_state::State;
 
 use super::service::{is_api_service, owned, put};
 use crate::json::{name_of, namespace_of, protocol};
@@ -95,7 +95,7 @@ pub(super) fn of_service(lowering: &mut Lowering<'_>, service: &Value) -> Vec<Ma
     if endpoints.is_empty() {
         return Vec::new();
     }
-    if let Some(why) = why_unused(lowering.state, service) {
+    if let Some(why) = why_unused(service) {
         lowering.notice(format!(
             "Service {name} does not use its endpoints, because {why}"
         ));
@@ -148,13 +148,11 @@ fn target(slice: k8s::EndpointSlice<'_>, port: k8s::ServicePort<'_>) -> Option<u
     checked(found?.port()).filter(|it| *it != 0)
 }
 
-fn why_unused(state: &State, service: &Value) -> Option<&'static str> {
+fn why_unused(service: &Value) -> Option<&'static str> {
     if is_api_service(service) {
         Some("it always leads to the cluster's API")
     } else if k8s::Service::new(service).spec().type_() == "ExternalName" {
         Some("it is of the type ExternalName")
-    } else if !state.supports(Feature::ExternalEndpoints) {
-        Some("the cluster has not reached format level 4 yet")
     } else {
         None
     }

@@ -6,9 +6,8 @@ use serde_json::Value;
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
-use swarmr_state::{DocumentKey, Feature, State};
+use swarmr_state::{DocumentKey, State};
 
-use super::annotations::Settings;
 use super::certificates;
 use super::routes::{Routes, addresses, missing_backend};
 use super::scope::Scope;
@@ -130,17 +129,6 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             .flat_map(|it| certificates::notices(lowering.state, k8s::Ingress::new(it)))
         {
             lowering.notice(notice);
-        }
-        if let Some(ingress) =
-            served.filter(|_| !lowering.state.supports(Feature::ExtendedRouteOptions))
-        {
-            let settings = Settings::of(k8s::Ingress::new(ingress));
-            if settings.redirects_www || settings.route.has_extended_options() {
-                lowering.lowered.warnings.push(
-                    "metadata.annotations: redirects and upstream-vhost are ignored until the cluster has format level 4"
-                        .to_owned(),
-                );
-            }
         }
         for service in routes.services_of(&name) {
             if lowering.find(Kind::Service, &namespace, service).is_none() {

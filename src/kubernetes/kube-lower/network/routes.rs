@@ -7,12 +7,10 @@ use serde_json::Value;
 use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{FieldError, Kind};
 use swarmr_spec::extension::PortRef;
-use swarmr_spec::routing::{
-    ANY_HOST, BackendProtocol, HeaderChanges, HttpRoute, RouteRedirect, RouteTls,
-};
+use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute, RouteRedirect, RouteTls};
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec, service_of_dns_name};
 use swarmr_spec::validate::validate_selector_service;
-use swarmr_state::{ClusterVersion, DocumentKey, Feature, State};
+use swarmr_state::{DocumentKey, State};
 
 use super::annotations::Settings;
 use super::rewrite::{Deviation, matches_only_below};
@@ -132,9 +130,8 @@ impl Routes {
         });
         let mut owners = BTreeMap::new();
         let mut entries = Vec::new();
-        let level = lowering.state.level();
         let typed = ingresses.iter().map(k8s::Ingress::new);
-        for mut entry in typed.flat_map(|ingress| rewritten_paths(ingress, level)) {
+        for mut entry in typed.flat_map(rewritten_paths) {
             let address = entry.route.address();
             entry.hidden_by = owners.get(&address).cloned();
             owners
@@ -153,17 +150,9 @@ impl Routes {
                 entries.push(entry);
             }
         }
-        if lowering.state.supports(Feature::ExtendedRouteOptions) {
-            for entry in sorted().flat_map(www_redirects) {
-                if entries.iter().all(|it| it.route.host != entry.route.host) {
-                    entries.push(entry);
-                }
-            }
-        } else {
-            // Older releases stored Ingresses with these annotations, and ignored them.
-            for Entry { route, .. } in &mut entries {
-                route.redirect_to = None;
-                route.request_headers = HeaderChanges::default();
+        for entry in sorted().flat_map(www_redirects) {
+            if entries.iter().all(|it| it.route.host != entry.route.host) {
+                entries.push(entry);
             }
         }
         // A host has one certificate, whichever Ingress names it.
@@ -316,7 +305,7 @@ impl Routes {
 /// Describes the first path of an Ingress that has no route, because its Service or port is missing.
 pub(super) fn missing_backend(state: &State, ingress: &Value) -> Option<String> {
     let typed = k8s::Ingress::new(ingress);
-    let mut entries = rewritten_paths(typed, state.level());
+    let mut entries = rewritten_paths(typed);
     entries.extend(fallbacks(typed));
     let mut addresses = BTreeSet::new();
     entries.retain(|entry| addresses.insert(entry.route.address()));
@@ -340,7 +329,7 @@ pub(super) fn missing_backend(state: &State, ingress: &Value) -> Option<String> 
 
 /// Returns the hosts and paths that an Ingress lists.
 pub(super) fn addresses(state: &State, ingress: &Value) -> BTreeSet<String> {
-    let entries = rewritten_paths(k8s::Ingress::new(ingress), state.level());
+    let entries = rewritten_paths(k8s::Ingress::new(ingress));
     entries.iter().map(|it| it.route.address()).collect()
 }
 
@@ -410,10 +399,10 @@ fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     entries
 }
 
-fn rewritten_paths(ingress: k8s::Ingress<'_>, level: ClusterVersion) -> Vec<Entry> {
+fn rewritten_paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     let rewrite = Settings::of(ingress).rewrite;
     let mut entries = paths(ingress);
-    if rewrite.is_set() && level.supports(Feature::IngressRewrites) {
+    if rewrite.is_set() {
         // ingress-nginx tries the longest path first, and a shorter one gets what is left.
         entries.sort_by_key(|entry| Reverse(entry.route.path.len()));
         let written = paths(ingress);
@@ -427,13 +416,7 @@ fn rewritten_paths(ingress: k8s::Ingress<'_>, level: ClusterVersion) -> Vec<Entr
         }
     }
     for entry in entries.iter_mut().filter(|_| rewrite.is_set()) {
-        // A manager of an older release would compute other routes from the same Ingress.
-        entry.deviation = if !level.supports(Feature::IngressRewrites) {
-            let why = "rewrite-target and use-regex are ignored below format level 5";
-            Some(Deviation::Warning(why))
-        } else {
-            rewrite.apply(&mut entry.route)
-        };
+        entry.deviation = rewrite.apply(&mut entry.route);
     }
     entries
 }

@@ -7,7 +7,7 @@ use swarmr_kube_model::{FieldError, Kind, Status};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{EphemeralContainer, PodField, ValueRef};
 use swarmr_spec::validate::validate;
-use swarmr_state::{Feature, Op, State, Task, TaskMetadata};
+use swarmr_state::{Op, State, Task, TaskMetadata};
 
 use super::task::task;
 use crate::lowering::Lowering;
@@ -82,13 +82,10 @@ pub fn add_ephemeral_containers(state: &State, object: &Value) -> Result<Lowered
 
 /// Refuses a container that would never start.
 fn check_task(lowering: &Lowering<'_>, task: &Task, native: &ServiceSpec) -> Result<(), Status> {
-    let node = task.node.and_then(|node| lowering.state.node(node));
     let why = if !native.is_workload() {
         "the pod is a task of a Swarm service; use kubectl exec"
     } else if task.has_ended() || !task.is_wanted() {
         "the pod has ended or is being deleted; use kubectl debug --copy-to"
-    } else if node.is_some_and(|node| !node.description.supports(Feature::EphemeralContainers)) {
-        "swarmr on the pod's node is too old for ephemeral containers; upgrade it there"
     } else {
         return Ok(());
     };

@@ -14,7 +14,7 @@ use swarmr_spec::service::ReplicatedJob;
 use swarmr_spec::{Mode, Nanos, Schedule, ServiceSpec, Timestamp};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::job::Removal;
-use swarmr_state::{Document, DocumentKey, Feature, Op, State, run_job_uid};
+use swarmr_state::{Document, DocumentKey, Op, State, run_job_uid};
 
 use super::{Subject, service_of, swarm};
 use crate::json::seconds;
@@ -41,10 +41,7 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
         total_completions: Some(checked::<u64>(job.completions()).unwrap_or(parallelism.max(1))),
     });
     let indexed = job.completion_mode() == Some("Indexed");
-    let mut policy = policy(job, is_scheduled);
-    if !lowering.state.supports(Feature::JobPolicies) {
-        drop_optional_rules(lowering, &mut policy, parallelism);
-    }
+    let policy = policy(job, is_scheduled);
     let default_limit = policy
         .backoff_limit_per_index
         .map_or(DEFAULT_BACKOFF_LIMIT, |_| u64::MAX);
@@ -83,25 +80,6 @@ fn policy(job: k8s::JobSpec<'_>, is_scheduled: bool) -> JobPolicy {
         // A Job of its own is a document, which the maintenance deletes.
         time_to_live: seconds(job.ttl_seconds_after_finished()).filter(|_| is_scheduled),
     }
-}
-
-/// Leaves out what the previous release accepted with a warning, so that such Jobs can still be
-/// written during an upgrade. The other rules need format level 4.
-fn drop_optional_rules(lowering: &mut Lowering<'_>, policy: &mut JobPolicy, parallelism: u64) {
-    let has_effect = !policy.failure_rules.is_empty()
-        || policy.time_to_live.is_some()
-        || (policy.work_queue && parallelism > 1);
-    if has_effect {
-        lowering.notice(
-            "podFailurePolicy, parallelism without completions, and a CronJob's \
-             ttlSecondsAfterFinished have no effect below format level 4; upgrade all managers, \
-             then write this object again"
-                .to_owned(),
-        );
-    }
-    policy.failure_rules.clear();
-    policy.time_to_live = None;
-    policy.work_queue = false;
 }
 
 fn failure_rule(rule: k8s::PodFailurePolicyRule<'_>) -> PodFailureRule {

@@ -2,13 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
 use swarmr_protocol::image::{Found, ImageDetails, ImageHolder, ImageRequest, ImageResponse};
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::ImageView;
 use swarmr_spec::{NodeId, image};
-use swarmr_state::Feature;
-use swarmr_state::objects::level::ClusterVersion;
 
 use super::Images;
 
@@ -105,14 +102,16 @@ impl Images {
         let Some((local_node, managers)) = self.peers.membership() else {
             return Vec::new();
         };
-        let requests = find_requests(reference, others, &managers, self.peers.level());
-        let rounds = requests
-            .iter()
-            .map(|(request, nodes)| self.peers.query_all(nodes.clone(), request));
-        let (own, responses) = tokio::join!(self.handle_find(reference), join_all(rounds));
+        let request = ImageRequest::Find {
+            reference: reference.to_owned(),
+        };
+        let (own, responses) = tokio::join!(
+            self.handle_find(reference),
+            self.peers.query_all(others, &request)
+        );
         let mut found = BTreeMap::new();
         found.extend(own.ok().flatten().map(|own| (local_node, own)));
-        for (node, response) in responses.into_iter().flatten() {
+        for (node, response) in responses {
             if let ImageResponse::Found(response) = response {
                 found.entry(node).or_insert(*response);
             }
@@ -124,26 +123,6 @@ impl Images {
         holders.sort_by_key(|it| (!it.is_trusted, it.copied_from().is_some(), it.node));
         holders
     }
-}
-
-/// Returns the requests that look `reference` up, each with the nodes to send it to.
-fn find_requests(
-    reference: &str,
-    mut nodes: Vec<NodeId>,
-    managers: &BTreeSet<NodeId>,
-    level: ClusterVersion,
-) -> Vec<(ImageRequest, Vec<NodeId>)> {
-    let find = |reference: String| ImageRequest::Find { reference };
-    let mut requests = vec![(find(reference.to_owned()), nodes.clone())];
-    // Nodes of older releases cannot look up an image ID in the form `NAME@ID`, so query the bare ID
-    // too. The cluster's level rules such a release out only for managers.
-    if let Some(id) = image::digest(reference) {
-        nodes.retain(|node| {
-            !level.supports(Feature::ImageLookupByNameAndId) || !managers.contains(node)
-        });
-        requests.push((find(id.to_string()), nodes));
-    }
-    requests
 }
 
 fn holder(
@@ -163,30 +142,4 @@ fn holder(
     // An image that a manager copied from a worker is trusted no more than that worker.
     holder.is_trusted = is_reliable && managers.contains(&holder.copied_from().unwrap_or(node));
     holder
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bare_id_is_queried_only_on_nodes_that_may_be_old() {
-        let manager = NodeId::from_bits(1);
-        let worker = NodeId::from_bits(2);
-        let managers = BTreeSet::from([manager]);
-        let queried = |reference: &str, level: ClusterVersion| -> Vec<NodeId> {
-            let requests = find_requests(reference, vec![manager, worker], &managers, level);
-            requests.into_iter().flat_map(|(_, nodes)| nodes).collect()
-        };
-        let pinned = format!("app:1@sha256:{}", "ab".repeat(32));
-        assert_eq!(queried("app:1", ClusterVersion::FIRST), [manager, worker]);
-        assert_eq!(
-            queried(&pinned, ClusterVersion::FIRST),
-            [manager, worker, manager, worker]
-        );
-        assert_eq!(
-            queried(&pinned, ClusterVersion::FIFTH),
-            [manager, worker, worker]
-        );
-    }
 }

@@ -13,7 +13,6 @@ use swarmr_protocol::{CONTROL, IMAGE};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::encoding::codec;
-use swarmr_state::objects::level::ClusterVersion;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -70,11 +69,6 @@ impl Peers {
         let assignment = self.assignment.borrow().clone()?;
         let managers = assignment.managers.iter().map(|manager| manager.node);
         Some((assignment.node, managers.collect()))
-    }
-
-    pub(super) fn level(&self) -> ClusterVersion {
-        let assignment = self.assignment.borrow().clone();
-        assignment.map_or(ClusterVersion::FIRST, |assignment| assignment.level)
     }
 
     /// Returns the number of nodes that recently did not respond, and whose images are therefore

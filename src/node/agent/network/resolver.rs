@@ -10,7 +10,6 @@ use swarmr_runtime::StandaloneContainer;
 use swarmr_spec::engine_network::{NAME_SERVERS_MAX, engine_name};
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::{NetworkId, TaskId};
-use swarmr_state::Feature;
 use swarmr_state::assignment::{AssignedNetwork, Assignment, DesiredPhase};
 use swarmr_state::objects::node::NodeDescription;
 
@@ -206,11 +205,6 @@ fn with_port(servers: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
 /// other nodes or to a service, or when the local task is starting while another one serves. It
 /// also answers them for other namespaces.
 fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<NetworkId> {
-    // Below this cluster version the node could be downgraded to a release that would not undo the
-    // interception of DNS queries.
-    if !assignment.level.supports(Feature::ExtendedDns) {
-        return BTreeSet::new();
-    }
     let is_shadowed = |network: &AssignedNetwork, table: &DnsNetwork| {
         let tasks = network.services.iter().flat_map(|it| &it.endpoints);
         let tasks = tasks.filter(|it| it.node == assignment.node && !it.hostname.is_empty());

@@ -7,7 +7,6 @@ use std::time::Duration;
 use swarmr_runtime::probe::{NetworkProbe, ProbeProtocol};
 use swarmr_runtime::{ListenedPorts, Runtime};
 use swarmr_spec::service::Protocol;
-use swarmr_state::Feature;
 use swarmr_state::objects::task::{AWAITING_PORT, ContainerStatus};
 use tokio::time::Instant;
 
@@ -250,7 +249,7 @@ impl Worker {
                 self.needs_inspection = true;
             }
             Readiness::Closed { reason, until } => {
-                self.report_open_ports(config);
+                self.report_open_ports();
                 self.report_reason(reason);
                 self.changed(Some(until)).await;
             }
@@ -260,12 +259,8 @@ impl Worker {
     /// Reports the published ports that are open so far, so that each can receive traffic at once.
     /// The task itself stays `starting` until all of them are open, so that a rolling update does
     /// not stop its predecessor too early.
-    fn report_open_ports(&mut self, config: &TaskConfig) {
-        // Managers of older releases would drop the list of open ports, and their state would then
-        // differ from that of newer managers.
-        let container = self.record.container.as_mut();
-        if let Some(container) =
-            container.filter(|_| config.level.supports(Feature::OpenPortReports))
+    fn report_open_ports(&mut self) {
+        if let Some(container) = self.record.container.as_mut()
             && container.open_ports != self.readiness.open_ports()
         {
             container.open_ports = self.readiness.open_ports().to_vec();

@@ -12,7 +12,6 @@ use swarmr_control::daemon::LifecycleError;
 use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
-use swarmr_state::Feature;
 use swarmr_state::assignment::{ManagerAddr, Stamp};
 use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::NodeDescription;
@@ -97,11 +96,6 @@ impl Daemon {
     }
 
     async fn report_clone(&self) -> anyhow::Result<()> {
-        // Older managers would mistake the clone for the original node.
-        anyhow::ensure!(
-            self.disk.level().supports(Feature::IdentityChecks),
-            "the managers may be too old to support clone reports"
-        );
         let settings = self.disk.load_settings()?.context("no settings")?;
         let identity = self.disk.load_identity()?.context("no certificate")?;
         let any = match settings.listen.ip() {

@@ -1,7 +1,7 @@
 //! Makes cluster time follow the leader's wall clock when that jumps.
 
 use swarmr_spec::Nanos;
-use swarmr_state::{Feature, Op, State};
+use swarmr_state::{Op, State};
 
 use crate::store::Store;
 
@@ -18,20 +18,14 @@ impl ClockJumps {
     /// timestamps, so it must not be committed after a jump that it has not seen.
     pub(super) async fn settle(&mut self, store: &Store, state: &State) -> bool {
         let jump = store.clock().jump(state);
-        let can_shift = state.supports(Feature::ClockJumps);
         let logged = std::mem::replace(&mut self.logged, jump);
         if let Some(by) = jump.filter(|_| jump != logged) {
-            let consequence = if can_shift {
-                "delays and deadlines keep their remaining time"
-            } else {
-                "schedules and timestamps are off until the cluster reaches format level 3"
-            };
             tracing::warn!(
                 %by,
-                "the clock jumped, or differs from the previous leader's; {consequence}"
+                "the clock jumped, or differs from the previous leader's; delays and deadlines keep their remaining time"
             );
         }
-        if !can_shift || (jump.is_none() && !self.may_be_committed) {
+        if jump.is_none() && !self.may_be_committed {
             return true;
         }
         let offset = state.clock_offset().0;

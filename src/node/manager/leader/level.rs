@@ -1,6 +1,9 @@
 //! Raises the cluster's level (its format version) as soon as all managers support the next one.
 //! Each manager first upgrades its disk format, so that none can be downgraded to a release that
 //! would misread later entries.
+//!
+//! A cluster below [`ClusterVersion::OLDEST_LIVE`] is raised to that level before its leader does
+//! anything else, so that no other code has to run at a lower one.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,12 +13,12 @@ use anyhow::bail;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::NodeId;
 use swarmr_state::command::{Op, RaiseLevel};
-use swarmr_state::{ClusterVersion, Feature, Named as _, Reply, State};
+use swarmr_state::{ClusterVersion, Named as _, Reply, State};
 use tokio_util::sync::CancellationToken;
 
 use super::batch;
 use super::failures::Failures;
-use crate::peers::ask;
+use crate::peers::{PeerCallError, ask};
 use crate::store::Store;
 
 pub(super) const ACTIVITY: &str = "raising the cluster's format level";
@@ -23,6 +26,45 @@ pub(super) const ACTIVITY: &str = "raising the cluster's format level";
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Deadline for a manager to upgrade its disk format, which may rewrite its whole log.
 const PREPARE_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Waits until the cluster is at a level at which it can be led. Returns false if `term` ends first.
+pub(crate) async fn reach_live_level(store: &Store, term: u64, stop: &CancellationToken) -> bool {
+    let mut status = store.raft().watch();
+    tokio::select! {
+        biased;
+        () = raise_old_level(store) => true,
+        () = stop.cancelled() => false,
+        _ = status.wait_for(|status| !status.is_leader() || status.term != term) => false,
+    }
+}
+
+async fn raise_old_level(store: &Store) {
+    let level = ClusterVersion::OLDEST_LIVE;
+    let mut last_error = String::new();
+    let mut sent = BTreeSet::new();
+    while store.state().level() < level {
+        // The rest of the log may raise the level.
+        if store.raft().read_barrier().await.is_err() {
+            tokio::time::sleep(super::RETRY_AFTER).await;
+            continue;
+        }
+        let state = store.state();
+        if state.next_level() != Some(level) {
+            return;
+        }
+        match raise(store, &state, store.here(), level, &mut sent).await {
+            Ok(()) => tracing::info!(%level, "raised the level of an older release's cluster"),
+            Err(error) => {
+                let error = format!("{error:#}");
+                if error != last_error {
+                    tracing::warn!(%level, error, "cannot lead before the cluster level has risen: upgrade all managers");
+                    last_error = error;
+                }
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
+        }
+    }
+}
 
 pub(super) async fn run(
     store: Store,
@@ -100,6 +142,9 @@ async fn raise(
                     manager.name_text()
                 );
             }
+            // It cannot be demoted below this level, so waiting could last for ever. It converts its
+            // disk when it gets its first assignment.
+            Err(PeerCallError::Unreachable { .. }) if level == ClusterVersion::OLDEST_LIVE => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -130,12 +175,7 @@ async fn raise(
 fn next_entry(state: &State, level: ClusterVersion, sent: &BTreeSet<NodeId>) -> RaiseLevel {
     let unsent = state.nodes().filter(|node| !sent.contains(&node.id));
     let mut unsent: VecDeque<_> = unsent.map(|node| (node.id, &node.description)).collect();
-    let nodes = if level.supports(Feature::BatchedLevelRaise) {
-        batch::take(&mut unsent)
-    } else {
-        // Some manager would ignore all entries but the last.
-        unsent.drain(..).collect()
-    };
+    let nodes = batch::take(&mut unsent);
     RaiseLevel {
         level: if unsent.is_empty() {
             level
@@ -183,7 +223,7 @@ mod tests {
         let mut follower = cluster(0);
         let mut sent = BTreeSet::new();
         for _ in 0..41 {
-            let entry = next_entry(&leader, ClusterVersion::THIRD, &sent);
+            let entry = next_entry(&leader, ClusterVersion::OLDEST_LIVE, &sent);
             assert!(codec::encode(&entry).unwrap().len() < MAX_PROPOSAL_BYTES / 4);
             sent.extend(entry.nodes.iter().map(|(id, _)| *id));
             apply(&mut follower, Op::RaiseLevel(Box::new(entry)));
@@ -191,16 +231,10 @@ mod tests {
                 break;
             }
         }
-        assert_eq!(follower.level(), ClusterVersion::THIRD);
+        assert_eq!(follower.level(), ClusterVersion::OLDEST_LIVE);
         let mut pairs = leader.nodes().zip(follower.nodes());
         assert!(
             pairs.all(|(on_leader, on_follower)| on_leader.description == on_follower.description)
-        );
-
-        let entry = next_entry(&leader, ClusterVersion::SECOND, &BTreeSet::new());
-        assert_eq!(
-            (entry.level, entry.nodes.len()),
-            (ClusterVersion::SECOND, 41)
         );
     }
 }

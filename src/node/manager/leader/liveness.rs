@@ -12,10 +12,10 @@ use std::time::Duration;
 use swarmr_net::membership::{Absence, View};
 use swarmr_net::{gossip, tick};
 use swarmr_spec::{ClusterSpec, Nanos, NodeId};
+use swarmr_state::State;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::node::{Node, NodeDescription, NodeState, NodeStatus};
-use swarmr_state::{Feature, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -243,11 +243,8 @@ impl Liveness {
                 let id = gossip::NodeId(node.id.bits());
                 let absence = view.absent.get(&id).copied();
                 // The grace period applies only while containers may still run, and a host that
-                // announced its shutdown has stopped them. Below level 3 an unreachable node cannot
-                // be fenced, so a grace period would delay the replacement of strict tasks.
-                let is_live = view.live_hosts.contains(&id)
-                    && !node.goes_down()
-                    && state.supports(Feature::DaemonTimeout);
+                // announced its shutdown has stopped them.
+                let is_live = view.live_hosts.contains(&id) && !node.goes_down();
                 let grace = is_live.then(|| daemon_timeout.to_std());
                 let has_returned = view.returned_hosts.contains(&id);
                 self.check_node(

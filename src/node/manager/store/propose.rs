@@ -8,11 +8,11 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_raft::ReadError;
 use swarmr_state::encoding::codec;
-use swarmr_state::{Command, Feature, Op, Origin, Rejected, Reply};
+use swarmr_state::{ClusterVersion, Command, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
 use super::{Leader, Store};
-use crate::peers::{PeerCallError, ask, connect};
+use crate::peers::{PeerCallError, connect};
 
 /// An operation and the client request that it came from.
 #[derive(Debug, Clone)]
@@ -69,9 +69,7 @@ impl Store {
     }
 
     async fn propose_with_retries(&self, proposal: Proposal) -> Result<Reply, ProposeError> {
-        // Managers of older releases do not deduplicate by origin.
-        let has_origin =
-            proposal.origin.is_some() && self.state().supports(Feature::RequestOrigins);
+        let has_origin = proposal.origin.is_some();
         let requested_at = Instant::now();
         let mut lost = None;
         loop {
@@ -83,6 +81,14 @@ impl Store {
                 }
             };
             let failed = match self.propose_once(&proposal, requested_at).await {
+                // The leader raises such a level as soon as it is elected.
+                Attempt::Replied(Reply::Rejected(Rejected::LevelTooLow { level, .. }))
+                    if level < ClusterVersion::OLDEST_LIVE
+                        && self.may_wait(requested_at, timeout_after()) =>
+                {
+                    self.wait_for_status_change().await;
+                    continue;
+                }
                 Attempt::Replied(reply) => {
                     return match lost {
                         Some(lost) if !has_origin => {
@@ -208,26 +214,11 @@ impl Store {
         let Proposal { op, origin } = proposal.clone();
         let op = Box::new(op);
         let request = match origin {
-            Some(origin) if self.state().supports(Feature::RequestOrigins) => {
-                ControlRequest::ProposeFor { op, origin }
-            }
-            _ => ControlRequest::Propose(op),
+            Some(origin) => ControlRequest::ProposeFor { op, origin },
+            None => ControlRequest::Propose(op),
         };
         let deadline = requested_at + self.timeouts().request;
-        let call = async {
-            if self.state().supports(Feature::BatchedForwarding) {
-                return self.forwarder.ask(leader, &request, deadline).await;
-            }
-            let remaining = deadline.saturating_duration_since(Instant::now());
-            Box::pin(ask(
-                &self.pool,
-                leader.node,
-                &leader.addr,
-                &request,
-                remaining,
-            ))
-            .await
-        };
+        let call = self.forwarder.ask(leader, &request, deadline);
         let lost = || {
             let node = leader.node;
             Attempt::Lost(format!(
@@ -271,7 +262,7 @@ impl Store {
     /// it.
     pub(crate) async fn propose_for(
         &self,
-        mut proposal: Proposal,
+        proposal: Proposal,
     ) -> Result<(Reply, u64), LocalProposeError> {
         if self.state().permits(&proposal.op).is_err() || !self.clock.is_set() {
             // A new leader may not yet have applied the entry that permits this operation, or the
@@ -291,9 +282,6 @@ impl Store {
             && self.status().is_leader()
         {
             return Err(LocalProposeError::Refused(why.to_string()));
-        }
-        if !self.state().supports(Feature::RequestOrigins) {
-            proposal.origin = None;
         }
         let command = Command {
             at: self.clock.stamp(&self.state()),

@@ -45,8 +45,6 @@ pub enum FilterFailure {
     },
     /// A taint that the service does not tolerate.
     Taint(Taint),
-    /// The node's swarmr is too old for the service's features or its namespace.
-    FeaturesUnsupported,
     Network(BlockedNetwork),
     HostPort(PortBinding),
     MaxReplicas {
@@ -83,7 +81,6 @@ impl FilterFailure {
             Self::Constraint(_) => NodeRejection::ConstraintNotSatisfied,
             Self::Platform { .. } => NodeRejection::UnsupportedPlatform,
             Self::Taint(_) => NodeRejection::UntoleratedTaint,
-            Self::FeaturesUnsupported => NodeRejection::FeaturesUnsupported,
             Self::Network(blocked) => network_rejection(blocked),
             Self::HostPort(..) => NodeRejection::HostPortInUse,
             Self::MaxReplicas { .. } => NodeRejection::MaxReplicasPerNode,
@@ -125,9 +122,6 @@ impl fmt::Display for FilterFailure {
                 )
             }
             Self::Taint(taint) => write!(f, "taint {taint} is not tolerated"),
-            Self::FeaturesUnsupported => {
-                f.write_str("the node's swarmr is too old for the service's features or namespace")
-            }
             Self::Network(blocked) => blocked.fmt(f),
             Self::HostPort(port) => {
                 write!(f, "port {port} is in use")
@@ -260,9 +254,6 @@ pub(crate) fn of(
             .repelling_taints(node)
             .map(FilterFailure::Taint),
     );
-    if requirements.admission.is_too_old(node) {
-        failures.push(FilterFailure::FeaturesUnsupported);
-    }
     failures.extend(
         requirements
             .blocked_network(node)

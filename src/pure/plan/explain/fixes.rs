@@ -68,8 +68,6 @@ pub enum Fix {
         os: String,
         architecture: String,
     },
-    /// Upgrade swarmr on the node.
-    Upgrade,
     /// `settings` has the syntax of `--quota`.
     RaiseQuota {
         namespace: String,
@@ -120,7 +118,6 @@ impl Fix {
                 format!("change the rule {rule} from required to preferred (fits {node})")
             }
             Self::Tolerate { taint } => format!("add --toleration {taint} (fits {node})"),
-            Self::Upgrade => format!("upgrade swarmr on {node}"),
             Self::RaiseQuota {
                 namespace,
                 settings,

@@ -9,9 +9,8 @@ use swarmr_spec::taint::Toleration;
 use swarmr_spec::validate::{MIN_MEMORY_BYTES, MIN_NANO_CPUS};
 use swarmr_spec::{Availability, ServiceSpec};
 use swarmr_state::objects::claims::{Claims, Shortage};
-use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{ClusterVersion, Node, State, Task, Usage};
+use swarmr_state::{Node, State, Task, Usage};
 
 use super::filter_failures::{self, FilterFailure};
 use super::fixes::Fix;
@@ -89,7 +88,6 @@ impl Fix {
             FilterFailure::Taint(taint) => Self::Tolerate {
                 taint: taint.to_string(),
             },
-            FilterFailure::FeaturesUnsupported => Self::Upgrade,
             FilterFailure::Plugin { kind, name } => Self::AddPlugin {
                 kind,
                 name: name.clone(),
@@ -142,12 +140,6 @@ impl Fix {
             Self::Tolerate { taint } => {
                 let tolerations = &mut spec.swarmr.get_or_insert_default().tolerations;
                 tolerations.extend(taint.parse::<Toleration>());
-            }
-            Self::Upgrade => {
-                node.description.release = Some(Release {
-                    level: ClusterVersion::NEWEST,
-                    version: String::new(),
-                });
             }
             // These do not affect the filters.
             Self::RaiseQuota { .. } | Self::LowerBudget { .. } => {}

@@ -15,7 +15,7 @@ use swarmr_spec::service::Placement;
 use swarmr_spec::taint::Toleration;
 use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::objects::usage::Reserved;
-use swarmr_state::{ClusterVersion, Node, State};
+use swarmr_state::{Node, State};
 
 use super::capacity::CapacityTracker;
 use super::filters::{Requirements, has_capacity};
@@ -31,8 +31,6 @@ pub(crate) struct RankingKey {
     reserved: Reserved,
     strategy: Strategy,
     tolerations: Vec<Toleration>,
-    honours_taints: bool,
-    required_level: ClusterVersion,
 }
 
 impl RankingKey {
@@ -42,8 +40,6 @@ impl RankingKey {
             reserved: requirements.reserved.clone(),
             strategy: strategy_of(spec),
             tolerations: spec.tolerations().to_vec(),
-            honours_taints: requirements.admission.honours_taints(),
-            required_level: requirements.admission.required_level(),
         }
     }
 }

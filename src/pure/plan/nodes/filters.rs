@@ -1,14 +1,13 @@
 //! The scheduler's filters: which nodes may run a task of a spec, and why the others may not.
 
 use swarmr_spec::constraint::Constraint;
-use swarmr_spec::network::DEFAULT_BRIDGE;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{NetworkId, ServiceSpec};
 use swarmr_state::objects::claims::{ResourceRequest, Shortage};
 use swarmr_state::objects::host_network::BlockedNetwork;
 use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::objects::usage::Reserved;
-use swarmr_state::{Feature, Node, State, Usage};
+use swarmr_state::{Node, State, Usage};
 
 use super::admission::Admission;
 use super::plugins::Plugins;
@@ -29,9 +28,6 @@ pub(crate) struct Requirements<'a> {
     pub(crate) max_replicas: u64,
     /// The spec's networks. Left empty while every node can install every network.
     networks: Vec<NetworkId>,
-    /// Whether the spec uses the engine's default bridge together with a cluster network. Older
-    /// agents would leave out the default bridge, so their nodes are not eligible.
-    combines_default_bridge: bool,
 }
 
 impl<'a> Requirements<'a> {
@@ -42,7 +38,7 @@ impl<'a> Requirements<'a> {
             reserved: Reserved::of(spec),
             request: ResourceRequest::of(spec),
             plugins: Plugins::of(spec),
-            admission: Admission::of(state, spec),
+            admission: Admission::of(spec),
             constraints: placement
                 .iter()
                 .flat_map(|placement| &placement.constraints)
@@ -55,7 +51,6 @@ impl<'a> Requirements<'a> {
             } else {
                 Vec::new()
             },
-            combines_default_bridge: spec.combines_default_bridge(),
         }
     }
 
@@ -110,20 +105,11 @@ impl<'a> Requirements<'a> {
     /// Returns whether constraints, platforms and capacity alone decide the eligibility of a node
     /// that has no task of the service.
     pub(crate) fn are_plain(&self) -> bool {
-        self.request.is_empty()
-            && self.plugins.is_empty()
-            && self.networks.is_empty()
-            && !self.combines_default_bridge
+        self.request.is_empty() && self.plugins.is_empty() && self.networks.is_empty()
     }
 
     /// Returns a network of the spec that the node cannot connect tasks to, if any.
     pub(crate) fn blocked_network(&self, node: &Node) -> Option<BlockedNetwork> {
-        if self.combines_default_bridge && !node.description.supports(Feature::LocalNetworks) {
-            return Some(BlockedNetwork {
-                name: DEFAULT_BRIDGE.to_owned(),
-                conflict: None,
-            });
-        }
         let mut networks = self.networks.iter();
         networks.find_map(|id| node.blocked_networks.get(id).cloned())
     }

@@ -7,7 +7,7 @@ use swarmr_spec::drill::is_drill_object;
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{Feature, Service, State};
+use swarmr_state::{Service, State};
 
 use super::groups::{Mounted, Users};
 
@@ -47,10 +47,7 @@ pub(super) fn change(
 
 /// Returns the nodes on which a task uses its own copy.
 pub(super) fn in_use(state: &State, users: &Users<'_>, name: &str) -> BTreeSet<NodeId> {
-    if !state.supports(Feature::UnboundVolumeBackups)
-        || state.volume_binding(name).is_some()
-        || is_drill_object(name)
-    {
+    if state.volume_binding(name).is_some() || is_drill_object(name) {
         return BTreeSet::new();
     }
     let writers = users.mounts(name).iter().filter(|it| is_on_disk(it, name));
@@ -81,8 +78,6 @@ fn can_back_up(state: &State, users: &Users<'_>, name: &str, id: NodeId) -> bool
         let has_plain_copy = copy
             .is_some_and(|it| it.driver == "local" && !it.shared && it.host_path.is_none())
             && !state.is_outdated_copy(name, id);
-        node.description.supports(Feature::UnboundVolumeBackups)
-            && !node.status.has_left()
-            && (has_plain_copy || users.binds.contains_key(name))
+        !node.status.has_left() && (has_plain_copy || users.binds.contains_key(name))
     })
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::protection::{ProtectionSpec, Setting};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{Feature, Service, State};
+use swarmr_state::{Service, State};
 
 use super::copies;
 
@@ -68,9 +68,7 @@ impl<'a> Users<'a> {
                 }
             }
         }
-        if state.supports(Feature::BindMountBackups) {
-            users.add_binds(state);
-        }
+        users.add_binds(state);
         // A volume that nothing mounts stays in its group, so that a stack can be deployed again.
         for record in state.protections() {
             if users.mounts(&record.name).is_empty() {

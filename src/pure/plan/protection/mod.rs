@@ -8,7 +8,7 @@ mod replicas;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{Feature, Rejected, ServiceFeature, State};
+use swarmr_state::{Rejected, ServiceFeature, State};
 
 use self::groups::Users;
 
@@ -33,7 +33,7 @@ impl ProtectionPlan {
 pub fn plan_protection(state: &State, now: Timestamp) -> ProtectionPlan {
     let now = now.max(state.clock());
     let mut plan = ProtectionPlan::default();
-    if !state.supports(Feature::VolumeProtection) || !is_in_use(state) {
+    if !is_in_use(state) {
         return plan;
     }
     let users = Users::of(state);
@@ -107,8 +107,10 @@ fn fail_over(
     let reason = match replicas::failover_target(state, name, now)? {
         Ok(node) => {
             let volume = name.to_owned();
-            plan.changes
-                .push(PlannedProtection::Failover { volume, node });
+            plan.changes.push(PlannedProtection::Failover {
+                volume,
+                node: Some(node),
+            });
             return None;
         }
         Err(Rejected::Volume { problem, .. }) => problem,
@@ -125,7 +127,7 @@ fn obstacle(state: &State, users: &Users<'_>, record: &VolumeProtection) -> Opti
     if replication.is_none() && backup.is_none() {
         return None;
     }
-    let Some(node) = state.volume_node(name) else {
+    if state.volume_node(name).is_none() {
         let mounts = users.mounts(name);
         let will_bind = mounts.iter().any(|it| it.affinity == Affinity::Binds);
         let needs_binding = replication.is_some() || record.copies.is_empty();
@@ -134,13 +136,6 @@ fn obstacle(state: &State, users: &Users<'_>, record: &VolumeProtection) -> Opti
              replica writes to, or that is mounted with pin=true, is bound"
                 .to_owned()
         });
-    };
-    let node = state.node(node);
-    if let Some(node) = node.filter(|node| !node.description.supports(Feature::VolumeProtection)) {
-        let hostname = &node.description.hostname;
-        return Some(format!(
-            "the swarmr on node {hostname} is too old to take snapshots; upgrade that node"
-        ));
     }
     if let Some(policy) = backup.filter(|it| state.destination(&it.destination).is_none()) {
         return Some(format!(

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{Autopilot, Availability, Nanos, NodeId, Timestamp};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
-use swarmr_state::{Feature, Node, Rejected, State, Usage};
+use swarmr_state::{Node, Rejected, State, Usage};
 
 use super::groups::Users;
 use super::{ProtectionPlan, RECHECK_INTERVAL};
@@ -116,7 +116,6 @@ impl<'a> Chooser<'a> {
         let is_eligible = |node: &Node| {
             node.id != source
                 && node.takes_tasks()
-                && node.description.supports(Feature::VolumeProtection)
                 && requirements
                     .iter()
                     .all(|it| it.reject(node, &idle, 0).is_none())
@@ -226,21 +225,18 @@ impl<'a> Chooser<'a> {
 }
 
 /// Returns the holder with the newest snapshot on which the scheduler would run a group's tasks, if an
-/// automatic failover is due. Below format level 5, the choice is left to `apply`.
+/// automatic failover is due.
 pub(super) fn failover_target(
     state: &State,
     name: &str,
     now: Timestamp,
-) -> Option<Result<Option<NodeId>, Rejected>> {
+) -> Option<Result<NodeId, Rejected>> {
     let newest = state.automatic_failover(name, now)?;
-    if !state.supports(Feature::PlannedFailoverTargets) {
-        return Some(newest.map(|_| None));
-    }
     let mut first_refusal = newest.err();
     for node in state.protection(name)?.holders() {
         let failover = state.automatic_failover_to(name, Some(node), now)?;
         match failover.and_then(|it| check_failover(state, &it, now)) {
-            Ok(()) => return Some(Ok(Some(node))),
+            Ok(()) => return Some(Ok(node)),
             Err(refusal) => first_refusal = first_refusal.or(Some(refusal)),
         }
     }

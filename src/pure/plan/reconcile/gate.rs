@@ -4,7 +4,7 @@
 use swarmr_spec::{Timestamp, retry_after};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
-use swarmr_state::{Feature, Service, Task};
+use swarmr_state::{Service, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::rollout::handover;
@@ -72,7 +72,7 @@ fn blocking_condition(
     task: &Task,
 ) -> Option<(Waiting, Option<Timestamp>)> {
     let delayed_until = task.gate.not_before.filter(|start| *start > reconciler.now);
-    if let Some(start) = delayed_until.filter(|_| !has_image_arrived(reconciler, task)) {
+    if let Some(start) = delayed_until.filter(|_| !has_image_arrived(task)) {
         return Some((restart_delay(reconciler, task, start), Some(start)));
     }
     if let Some(predecessor) = predecessor(reconciler, task) {
@@ -103,13 +103,9 @@ fn blocking_condition(
 }
 
 /// Returns whether the agent has found the image whose absence got the previous task rejected. The
-/// agent signals that by reporting `preparing`. Older agents prepare every task at once, so their
-/// reports are ignored.
-fn has_image_arrived(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
-    let node = task.node.and_then(|node| reconciler.state.node(node));
-    task.restarts.rejections > 0
-        && task.status.state >= TaskState::Preparing
-        && node.is_some_and(|node| node.description.supports(Feature::RejectionBackoff))
+/// agent signals that by reporting `preparing`.
+fn has_image_arrived(task: &Task) -> bool {
+    task.restarts.rejections > 0 && task.status.state >= TaskState::Preparing
 }
 
 /// Returns the fence to wait for, if an unresponsive node may still be running the previous task.

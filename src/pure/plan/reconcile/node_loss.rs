@@ -10,7 +10,7 @@ use swarmr_state::objects::fence::ENGINE_RESTARTS_WITHIN;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{Displaced, Replacement, Slot, TaskState, Waiting};
 use swarmr_state::objects::volume::VolumeProblem;
-use swarmr_state::{Change, Feature, Node, Task};
+use swarmr_state::{Change, Node, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::{ordered, volumes};
@@ -147,10 +147,7 @@ pub(crate) fn keep(reconciler: &mut ServiceReconciler<'_>, task: &Task, reason: 
     if let Some(deadline) = node.and_then(|node| node.drained_by()) {
         reconciler.wake(deadline);
     }
-    // Managers of earlier levels cannot decode these reasons.
-    if reconciler.state.supports(Feature::DelayedReplacement) {
-        reconciler.hold(task.id, reason);
-    }
+    reconciler.hold(task.id, reason);
 }
 
 /// Marks a task that was just stopped as displaced, if it was stopped because its node is down. The
@@ -160,9 +157,6 @@ pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
     let Some(node) = node.filter(|node| node.is_down() && !node.status.has_left()) else {
         return;
     };
-    if !reconciler.state.supports(Feature::DelayedReplacement) {
-        return;
-    }
     let is_revocable = task.status.state == TaskState::Running
         && may_return(node, reconciler.now)
         && task.slot.node().is_none()

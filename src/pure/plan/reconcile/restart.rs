@@ -7,9 +7,9 @@ use swarmr_spec::extension::Backoff;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
+use swarmr_state::Task;
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState};
-use swarmr_state::{Feature, Task};
 
 use super::reconciler::{ServiceReconciler, Successor};
 use super::{budget, node_loss};
@@ -299,16 +299,9 @@ fn back_off(
         };
         return (delay, exits + 1, 0);
     }
-    // Managers of older releases would drop the `rejections` count, so below level 3 the streak is
-    // used instead.
-    let (consecutive, counted) = if reconciler.state.supports(Feature::RejectionBackoff) {
-        (rejections, rejections + 1)
-    } else {
-        (streak, 0)
-    };
     let requested = retry_after::find(&task.status.err).unwrap_or_default();
-    let delay = backoff.delay_after_rejection(consecutive).max(requested);
-    (delay, streak + 1, counted)
+    let delay = backoff.delay_after_rejection(rejections).max(requested);
+    (delay, streak + 1, rejections + 1)
 }
 
 /// Returns whether a task's restart count carries over to its successor. It does only if both have

@@ -61,11 +61,6 @@ impl ServiceSpec {
         !self.listed_routes().is_empty() || self.routes_from_labels().next().is_some()
     }
 
-    /// Returns whether the spec has routes, or update settings that depend on them.
-    pub fn uses_routing(&self) -> bool {
-        self.has_routes() || self.steps_by() != StepUnit::Tasks || self.max_error_rate().is_some()
-    }
-
     /// Removes the routes for which `keep` returns false, including their labels.
     pub fn retain_routes(&mut self, keep: impl Fn(&HttpRoute) -> bool) {
         if let Some(extension) = &mut self.swarmr {

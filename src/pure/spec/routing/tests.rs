@@ -277,17 +277,15 @@ fn labels_add_routes_and_follow_renamed_secrets() {
 }
 
 #[test]
-fn routes_and_their_update_settings_are_recognized() {
+fn routes_are_recognized() {
     for (spec, expected) in [
         (json!({"Swarmr": {"Update": {"Steps": ["10%"]}}}), false),
         (json!({"Labels": {"swarmr.route": "malformed"}}), false),
         (json!({"Labels": {"swarmr.route": "a.test=80"}}), true),
         (json!({"Swarmr": {"Routes": [{"Host": "a"}]}}), true),
-        (json!({"Swarmr": {"Update": {"StepsBy": "requests"}}}), true),
-        (json!({"Swarmr": {"Update": {"MaxErrorRate": 0}}}), true),
     ] {
         let parsed: ServiceSpec = serde_json::from_value(spec.clone()).unwrap();
-        assert_eq!(parsed.uses_routing(), expected, "{spec}");
+        assert_eq!(parsed.has_routes(), expected, "{spec}");
     }
 }
 

@@ -178,13 +178,6 @@ impl ServiceSpec {
         self.swarmr.as_ref().map_or(&[], |it| &it.task_volumes)
     }
 
-    /// Returns whether a scratch volume on disk has a size, which a release below format level 4
-    /// would not enforce. Kubernetes objects do not count, because those releases accepted theirs.
-    pub fn limits_scratch_on_disk(&self) -> bool {
-        let mut volumes = self.task_volumes().iter();
-        !self.is_workload() && volumes.any(|it| it.size_bytes.is_some() && !it.memory)
-    }
-
     /// Returns the references to secrets and configs by name, of variables and of task volumes.
     pub fn value_refs(&self) -> impl Iterator<Item = &ValueRef> + Clone {
         let variables = self.containers().flat_map(|it| &it.options.env_from);

@@ -29,15 +29,7 @@ impl ServiceSpec {
             .unwrap_or(true)
     }
 
-    /// Returns whether an affinity rule has expressions, which a planner below format level 4 would
-    /// ignore.
-    pub fn has_affinity_expressions(&self) -> bool {
-        let extension = self.swarmr.iter();
-        let mut rules = extension.flat_map(|it| it.affinities.iter().chain(&it.anti_affinities));
-        rules.any(|it| !it.match_expressions.is_empty())
-    }
-
-    /// Returns whether the spec has settings that a planner below format level 3 would ignore.
+    /// Returns whether the spec has settings that only swarmr's planner has.
     pub fn uses_scheduling_features(&self) -> bool {
         let in_extension = self.swarmr.as_ref().is_some_and(|it| {
             let mut rolling = it.update.iter().chain(&it.rollback);

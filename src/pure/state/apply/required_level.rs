@@ -2,18 +2,12 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::container::Mount;
-use swarmr_spec::extension::RollingExtension;
-use swarmr_spec::routing::HttpRoute;
-use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
+use swarmr_spec::Role;
 
-use crate::command::{Change, DocumentWrite, Op, ServiceAction, ServiceChange};
+use crate::command::{Change, Op, ServiceAction};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::Rejected;
-use crate::objects::routing::CertificateChange;
-use crate::objects::volume::VolumeAction;
-use crate::objects::webhook::WebhookFormat;
 use crate::store::find::Named as _;
 use crate::{Feature, State};
 
@@ -50,6 +44,10 @@ impl State {
         if self.level() >= ClusterVersion::NEWEST {
             return None;
         }
+        // Nothing runs below this level, so no hold applies, and no manager can report its release.
+        if self.cluster()?.level < ClusterVersion::OLDEST_LIVE {
+            return Some(ClusterVersion::OLDEST_LIVE);
+        }
         let supported = self.managers().map(|node| node.description.level()).min()?;
         let supported = supported.min(ClusterVersion::NEWEST);
         let is_held = self.cluster()?.spec.holds_level();
@@ -57,17 +55,24 @@ impl State {
             .then_some(supported)
     }
 
-    /// Rejects operations that need a higher level, and new managers that do not support the
-    /// current one.
+    /// Rejects operations that need a higher level, new nodes whose release is too old, and new managers
+    /// that do not support the current level.
     pub fn permits(&self, op: &Op) -> Result<(), Rejected> {
         let needs = op.needs();
         let level = self.level();
         if needs > level {
+            self.cluster().ok_or(Rejected::NoCluster)?;
             return Err(Rejected::LevelTooLow {
                 needs,
                 level,
                 why: self.describe_level_blocker(needs),
             });
+        }
+        if let Op::AddNode(node) | Op::AddNodeByToken { node, .. } = op
+            && let Err(error) = node.description.check_release()
+        {
+            let problem = error.to_string();
+            return Err(Rejected::Conflict { problem });
         }
         let (name, known) = match op {
             Op::AddNode(node) | Op::AddNodeByToken { node, .. } if node.role == Role::Manager => {
@@ -108,6 +113,10 @@ impl State {
 
     /// Describes what keeps the cluster below `needs`, and how to fix it.
     fn describe_level_blocker(&self, needs: ClusterVersion) -> String {
+        if self.level() < ClusterVersion::OLDEST_LIVE {
+            return "it rises once all running managers are upgraded; upgrade them, then try again"
+                .to_owned();
+        }
         let named = |matches_node: fn(&Node, ClusterVersion) -> bool| {
             let managers = self.managers().filter(|node| matches_node(node, needs));
             let names: Vec<&str> = managers.map(|node| node.name_text()).collect();
@@ -131,185 +140,29 @@ pub(crate) fn is_ready(node: &Node) -> bool {
     node.status.state == NodeState::Ready
 }
 
-/// Returns the lowest format level at which all managers handle a service with this spec
-/// identically.
-pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
-    let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
-    let level = ClusterVersion::required_by(&[
-        (Feature::Drills, spec.backup_test().is_some()),
-        (Feature::OneOffJobs, spec.is_one_off()),
-        (Feature::OrphanedPods, spec.is_orphaned()),
-        (
-            Feature::JobPolicies,
-            spec.workload()
-                .is_some_and(|workload| workload.job_policy.is_some()),
-        ),
-        (
-            Feature::IdlePause,
-            spec.autoscale().is_some_and(|autoscale| autoscale.pauses()),
-        ),
-        (
-            Feature::TokenAudiences,
-            spec.token_audiences().next().is_some(),
-        ),
-        (Feature::VolumeProtection, spec.snapshot_command().is_some()),
-        (
-            Feature::VolumeProtection,
-            spec.named_volumes().any(Mount::has_protection_labels),
-        ),
-        (
-            Feature::AffinityExpressions,
-            spec.has_affinity_expressions(),
-        ),
-        (Feature::ScratchDiskLimits, spec.limits_scratch_on_disk()),
-        (
-            Feature::DrainTimeout,
-            spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT,
-        ),
-        (Feature::Routes, spec.uses_routing()),
-        (Feature::Pods, spec.uses_pod_features()),
-        (
-            Feature::SchedulingExtensions,
-            spec.uses_scheduling_features(),
-        ),
-        (Feature::LocalNetworks, spec.combines_default_bridge()),
-        (Feature::DelayedReplacement, spec.replace_after().is_some()),
-        (Feature::VolumeBindings, pins_a_volume),
-        (Feature::Autoscaling, spec.autoscale().is_some()),
-    ]);
-    spec.routes()
-        .iter()
-        .map(needs_of_route_options)
-        .fold(level, Ord::max)
-}
-
-fn needs_of_route_options(route: &HttpRoute) -> ClusterVersion {
-    ClusterVersion::required_by(&[
-        (Feature::ExtendedRouteOptions, route.has_extended_options()),
-        (Feature::DnsChallenge, route.uses_dns_challenge()),
-    ])
-}
-
-fn needs_of_cluster(spec: &ClusterSpec) -> ClusterVersion {
-    ClusterVersion::required_by(&[
-        (Feature::ReadinessPort, spec.sets_entry_point()),
-        (Feature::UiHost, spec.routing().ui_host.is_some()),
-        (
-            Feature::VolumeRetention,
-            spec.volume_retention() != ClusterSpec::VOLUME_RETENTION,
-        ),
-        (
-            Feature::DefaultLogDriver,
-            spec.default_log_driver().is_some(),
-        ),
-        (
-            Feature::ProxyProtocol,
-            !spec.routing().proxy_protocol_from.is_empty(),
-        ),
-        (Feature::DnsChallenge, spec.routing().acme_dns.is_some()),
-        (Feature::VolumeProtection, spec.backup_policy().is_some()),
-        (Feature::HostAccess, spec.denies_task_host_access()),
-        (Feature::Routes, spec.sets_routing()),
-        (Feature::KubernetesApi, spec.kubernetes_api().is_some()),
-        (
-            Feature::OperatorLogDestinations,
-            !spec.operator_log_destinations().is_empty(),
-        ),
-        (
-            Feature::DaemonTimeout,
-            spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT,
-        ),
-        (Feature::Autolock, spec.locks_managers()),
-        (Feature::AutomaticManagers, spec.autopilot().is_some()),
-    ])
-}
-
-fn needs_of_documents(write: &DocumentWrite) -> ClusterVersion {
-    let contents = || write.changes.iter().flat_map(|change| &change.content);
-    let level = ClusterVersion::required_by(&[
-        (
-            Feature::TrustedControllers,
-            contents().any(|content| content.by_admin),
-        ),
-        (
-            Feature::PersistentVolumes,
-            contents().any(|content| content.storage.is_some()),
-        ),
-        (
-            Feature::VolumeProtection,
-            contents().any(|content| !content.protection.is_empty()),
-        ),
-        (Feature::KubernetesApi, true),
-    ]);
-    write.effects.iter().map(Op::needs).fold(level, Ord::max)
-}
-
 impl Op {
-    /// Returns the lowest level at which all managers apply this operation identically. The matches
-    /// here and below have no wildcard arm, so that every new operation must be classified.
+    /// Returns the lowest level at which this operation may be proposed. The matches here and below
+    /// have no wildcard arm, so that every new operation must be classified.
     pub fn needs(&self) -> ClusterVersion {
+        let oldest = ClusterVersion::OLDEST_LIVE;
         match self {
-            Self::UpdateCluster {
-                spec, unlock_key, ..
-            } if unlock_key.is_some() => needs_of_cluster(spec).max(Feature::Autolock.level()),
-            Self::UpdateCluster { spec, .. } => needs_of_cluster(spec),
-            Self::ChangeRoot { spec, .. } => {
-                needs_of_cluster(spec).max(Feature::RootRotation.level())
+            // These bring a cluster to a level at which it runs.
+            Self::InitCluster(_) | Self::RaiseLevel(_) | Self::Recover(_) => ClusterVersion::FIRST,
+            Self::Conditional { op, .. } => op.needs(),
+            Self::WriteDocuments(write) => {
+                write.effects.iter().map(Self::needs).fold(oldest, Ord::max)
             }
-            Self::WriteDocuments(write) => needs_of_documents(write),
-            Self::WriteSelectorService { spec, .. } => {
-                let level = ClusterVersion::required_by(&[
-                    (Feature::ExternalEndpoints, !spec.endpoints.is_empty()),
-                    (Feature::SelectorServices, true),
-                ]);
-                spec.routes
-                    .iter()
-                    .map(needs_of_route_options)
-                    .fold(level, Ord::max)
-            }
-            Self::ChangeVolume {
-                action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
-                ..
-            } => Feature::VolumeRetention.level(),
-            Self::ChangeProtection(change) => change.feature().level(),
-            Self::ChangeCertificates(change)
-                if matches!(**change, CertificateChange::Renew { .. }) =>
-            {
-                Feature::EarlyRenewal.level()
-            }
-            Self::CreateWebhook { want, .. }
-                if want.format != WebhookFormat::Json || want.authorization_secret.is_some() =>
-            {
-                Feature::WebhookFormats.level()
-            }
-            Self::CreateClient { namespaces, .. } if !namespaces.is_cluster_wide() => {
-                Feature::Namespaces.level()
-            }
-            Self::UpdateNode { spec, .. } if spec.taints().next().is_some() => {
-                Feature::Taints.level()
-            }
-            Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => {
-                Feature::EphemeralContainers.level()
-            }
+            Self::Plan(changes) => changes.iter().map(Change::needs).fold(oldest, Ord::max),
             Self::SteerService { steer, .. } => steer.needs(),
-            Self::Conditional { op, .. } => op.needs().max(Feature::ConditionalWrites.level()),
-            Self::WriteNamespace { spec, .. } if spec.adopt => Feature::StackAdoption.level(),
-            Self::CreateService { spec, .. } => needs_of(spec),
-            Self::UpdateService { change, .. } => match &**change {
-                ServiceChange::Spec(spec) => needs_of(spec),
-                ServiceChange::RollBack => ClusterVersion::FIRST,
-            },
-            Self::Plan(changes) => {
-                let needs = changes.iter().map(Change::needs);
-                needs.max().unwrap_or_default()
-            }
-            Self::InitCluster(_)
+            Self::UpdateCluster { .. }
             | Self::AddNode(_)
             | Self::UpdateNode { .. }
             | Self::RemoveNode { .. }
             | Self::ObserveNodes(_)
             | Self::NodeFenced { .. }
             | Self::SetMember { .. }
+            | Self::CreateService { .. }
+            | Self::UpdateService { .. }
             | Self::RemoveService { .. }
             | Self::RunJob { .. }
             | Self::CreateNetwork { .. }
@@ -325,53 +178,50 @@ impl Op {
             | Self::CreateClient { .. }
             | Self::RemoveClient { .. }
             | Self::Rebalance { .. }
-            | Self::Report(_) => ClusterVersion::FIRST,
-            // `RaiseLevel` is proposed only after all managers have confirmed that they support the
-            // new level.
-            Self::RaiseLevel(_) => ClusterVersion::FIRST,
-            Self::Recover(_) | Self::FormerManagerTold { .. } => Feature::QuorumRecovery.level(),
-            Self::EndRotation { .. } => Feature::RootRotation.level(),
-            Self::CreateToken(_) | Self::RemoveToken { .. } | Self::AddNodeByToken { .. } => {
-                Feature::ExpiringJoinTokens.level()
-            }
-            Self::SetRegistry { .. } | Self::RemoveRegistry { .. } => {
-                Feature::RegistryLogins.level()
-            }
-            Self::NoteRefusals(_) | Self::NoteBackup => Feature::AuditLog.level(),
-            Self::ScaleServices(_) => Feature::Autoscaling.level(),
-            Self::ChangeAlerts { .. } => Feature::Alerts.level(),
-            Self::CreateWebhook { .. } | Self::RemoveWebhook { .. } | Self::NoteDeliveries(_) => {
-                Feature::Webhooks.level()
-            }
-            Self::NodeShutsDown { .. } => Feature::GracefulShutdown.level(),
-            Self::CreateLocalNetwork { .. } => Feature::LocalNetworks.level(),
-            Self::ReserveAttachment { .. } | Self::ChangeAttachments { .. } => {
-                Feature::StandaloneContainers.level()
-            }
-            Self::ChangeVolume { .. } => Feature::VolumeBindings.level(),
-            Self::ReportTransfer { .. } => Feature::VolumeMoves.level(),
-            Self::SetClockOffset(_) => Feature::ClockJumps.level(),
-            Self::ChangeCertificates(_) | Self::FailRollout { .. } => Feature::Routes.level(),
-            Self::CreateUser { .. }
+            | Self::Report(_)
+            | Self::FormerManagerTold { .. }
+            | Self::ChangeRoot { .. }
+            | Self::EndRotation { .. }
+            | Self::CreateToken(_)
+            | Self::RemoveToken { .. }
+            | Self::AddNodeByToken { .. }
+            | Self::SetRegistry { .. }
+            | Self::RemoveRegistry { .. }
+            | Self::NoteRefusals(_)
+            | Self::ScaleServices(_)
+            | Self::ChangeAlerts { .. }
+            | Self::NoteBackup
+            | Self::CreateWebhook { .. }
+            | Self::RemoveWebhook { .. }
+            | Self::NoteDeliveries(_)
+            | Self::NodeShutsDown { .. }
+            | Self::CreateLocalNetwork { .. }
+            | Self::ReserveAttachment { .. }
+            | Self::ChangeAttachments { .. }
+            | Self::ChangeVolume { .. }
+            | Self::ReportTransfer { .. }
+            | Self::NoteSilences(_)
+            | Self::SetClockOffset(_)
+            | Self::ChangeCertificates(_)
+            | Self::FailRollout { .. }
+            | Self::CreateUser { .. }
             | Self::UpdateUser { .. }
             | Self::RemoveUser { .. }
             | Self::CreateSession { .. }
-            | Self::RemoveSession { .. } => Feature::Users.level(),
-            Self::WriteNamespace { .. } | Self::RemoveNamespace { .. } => {
-                Feature::Namespaces.level()
-            }
-            Self::RemoveSelectorService { .. } => Feature::SelectorServices.level(),
-            Self::WriteNetworkPolicy { .. } | Self::RemoveNetworkPolicy { .. } => {
-                Feature::NetworkPolicies.level()
-            }
-            Self::DeleteTask { .. } | Self::SetTaskMetadata { .. } => {
-                Feature::KubernetesApi.level()
-            }
-            Self::NoteSilences(_) => Feature::DelayedReplacement.level(),
-            Self::ChangeRelease(_) => Feature::StackHistory.level(),
-            Self::NoteBuild { .. } => Feature::Builds.level(),
-            Self::NoteUpgrade { .. } => Feature::UpgradeRecords.level(),
-            Self::AdvanceRelease(_) => Feature::AtomicReleases.level(),
+            | Self::RemoveSession { .. }
+            | Self::WriteNamespace { .. }
+            | Self::RemoveNamespace { .. }
+            | Self::WriteSelectorService { .. }
+            | Self::RemoveSelectorService { .. }
+            | Self::WriteNetworkPolicy { .. }
+            | Self::RemoveNetworkPolicy { .. }
+            | Self::DeleteTask { .. }
+            | Self::SetTaskMetadata { .. }
+            | Self::ChangeProtection(_)
+            | Self::ChangeRelease(_)
+            | Self::NoteBuild { .. }
+            | Self::NoteUpgrade { .. }
+            | Self::AdvanceRelease(_) => oldest,
         }
     }
 }
@@ -391,12 +241,11 @@ impl Change {
             | Self::SetRollout { .. }
             | Self::SetJob { .. }
             | Self::EndRebalance { .. }
-            | Self::RollBack { .. } => ClusterVersion::FIRST,
-            Self::BindVolumes { .. } => Feature::VolumeBindings.level(),
-            Self::SetDisplaced { .. } | Self::Reinstate { .. } => {
-                Feature::DelayedReplacement.level()
-            }
-            Self::Preempt { .. } => Feature::Preemption.level(),
+            | Self::RollBack { .. }
+            | Self::BindVolumes { .. }
+            | Self::SetDisplaced { .. }
+            | Self::Reinstate { .. }
+            | Self::Preempt { .. } => ClusterVersion::OLDEST_LIVE,
         }
     }
 }
@@ -410,9 +259,10 @@ impl ServiceAction {
             | Self::RollBackTo { .. }
             | Self::Restart { .. }
             | Self::Stop
-            | Self::Start => ClusterVersion::FIRST,
-            Self::Suspend { .. } | Self::EndSuspension => Feature::ServiceSuspension.level(),
-            Self::RemoveRun { .. } => Feature::JobRunRemoval.level(),
+            | Self::Start
+            | Self::Suspend { .. }
+            | Self::EndSuspension
+            | Self::RemoveRun { .. } => ClusterVersion::OLDEST_LIVE,
         }
     }
 }

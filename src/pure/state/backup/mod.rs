@@ -199,7 +199,7 @@ mod tests {
     use swarmr_spec::Role;
 
     use super::*;
-    use crate::command::{Command, Op};
+    use crate::command::{Command, Op, Recovery};
     use crate::objects::level::{ClusterVersion, Release};
     use crate::testing::{add_node, begun_by};
 
@@ -239,6 +239,30 @@ mod tests {
         assert!(newer.contains("level 99"), "{newer}");
         let nothing = read_back(&State::default());
         assert!(matches!(nothing, Err(BackupError::Empty)), "{nothing:?}");
+    }
+
+    #[test]
+    fn a_backup_of_every_level_opens_whole_and_is_restored_at_the_newest() {
+        for level in 1..=ClusterVersion::NEWEST.number() {
+            let original = cluster(&level.to_string());
+            let written = Backup::write(&original, 3, Timestamp(5), &KEY, [9; SALT_BYTES]).unwrap();
+            let (_, mut state) = Backup::read(&written, &KEY).unwrap();
+            assert_eq!(state.level().number(), level);
+            assert_eq!(
+                state.to_snapshot().unwrap(),
+                original.to_snapshot().unwrap()
+            );
+
+            let recovery = Recovery {
+                node: add_node(1, Role::Manager),
+                raft_id: 2,
+            };
+            state.apply(
+                2,
+                Command::new(Timestamp(6), Op::Recover(Box::new(recovery))),
+            );
+            assert_eq!(state.level(), ClusterVersion::NEWEST);
+        }
     }
 
     /// Remembers the size of the largest write.

@@ -3,9 +3,6 @@
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, OperationId};
 
-use crate::Feature;
-use crate::objects::level::ClusterVersion;
-
 /// A client's request to a manager. Internal operations have no origin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
@@ -20,12 +17,6 @@ pub struct Origin {
     pub from: String,
     /// The manager that received the request.
     pub manager: NodeId,
-}
-
-impl Origin {
-    /// The lowest format level at which commands carry an origin. Older managers would neither
-    /// record the origin nor detect retries.
-    pub const LEVEL: ClusterVersion = Feature::RequestOrigins.level();
 }
 
 /// A request that was denied because of the client's role, and that therefore changed nothing.

@@ -28,6 +28,9 @@ impl ClusterVersion {
     pub const FOURTH: Self = Self(4);
     pub const FIFTH: Self = Self(5);
     pub const SIXTH: Self = Self(6);
+    /// The level of the previous release, and the lowest at which a cluster runs. Data of a lower
+    /// level is only replayed, and then raised to this one.
+    pub const OLDEST_LIVE: Self = Self::FIFTH;
     /// The newest level that this build supports.
     pub const NEWEST: Self = Self::SIXTH;
 
@@ -38,13 +41,6 @@ impl ClusterVersion {
     #[inline]
     pub const fn supports(self, feature: Feature) -> bool {
         self.0 >= feature.level().0
-    }
-
-    /// Returns the lowest level that supports all features that are marked as used.
-    pub fn required_by(features: &[(Feature, bool)]) -> Self {
-        let used = features.iter().filter(|(_, is_used)| *is_used);
-        let levels = used.map(|(feature, _)| feature.level());
-        levels.max().unwrap_or(Self::FIRST)
     }
 }
 
@@ -93,7 +89,26 @@ impl Release {
 )]
 pub struct NotUnderstood(pub ClusterVersion);
 
+/// A node runs a release that cannot share a cluster with this one.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "swarmr on node {hostname} is too old for this cluster: install version {version} there, and restart its daemon",
+    version = env!("CARGO_PKG_VERSION")
+)]
+pub struct NodeTooOld {
+    pub hostname: String,
+}
+
 impl NodeDescription {
+    /// Checks that the node's release can run beside this one.
+    pub fn check_release(&self) -> Result<(), NodeTooOld> {
+        if self.level() < ClusterVersion::OLDEST_LIVE {
+            let hostname = self.hostname.clone();
+            return Err(NodeTooOld { hostname });
+        }
+        Ok(())
+    }
+
     /// Returns the newest level that the node supports.
     pub fn level(&self) -> ClusterVersion {
         let release = self.release.as_ref();

@@ -7,7 +7,6 @@ use swarmr_spec::entry_point::CANDIDATE_LABEL;
 use swarmr_spec::service::Protocol;
 
 use super::*;
-use crate::ClusterVersion;
 use crate::assignment::{AssignedEntryPoint, AssignmentCache, Stamp};
 use crate::command::NodeObservation;
 use crate::objects::host_network::{HostAddress, HostRoute, Prefix};
@@ -105,10 +104,9 @@ fn assigned(log: &Log, id: u128) -> AssignedEntryPoint {
 }
 
 #[test]
-fn entry_point_needs_the_fifth_level_and_the_ready_port_every_node() {
+fn the_ready_port_needs_every_node() {
     let mut log = cluster(2);
     let ready = json!({"ReadyPort": 8099});
-    assert_eq!(update(&log, ready.clone()).needs(), ClusterVersion::FIFTH);
     describe(&mut log, 2, |it| it.release = None);
     let refused = set(&mut log, ready).unwrap_err();
     assert!(refused.contains("node n2 is too old"), "{refused}");

@@ -1,13 +1,11 @@
 //! Managers of several releases in one cluster.
 
-use serde_json::json;
-use swarmr_spec::{NodeSpec, TokenId};
+use swarmr_spec::NodeSpec;
 
 use super::rules::rejected;
 use super::*;
-use crate::apply::required_level::needs_of;
 use crate::command::{NodeObservation, RaiseLevel};
-use crate::objects::level::{ClusterVersion, NotUnderstood};
+use crate::objects::level::{ClusterVersion, NotUnderstood, Release};
 use crate::objects::node::NodeState;
 use crate::objects::rejected::Rejected;
 
@@ -32,6 +30,42 @@ pub(super) fn older(id: u128, role: Role) -> AddNode {
     node
 }
 
+/// Returns a node of the previous release.
+fn previous(id: u128, role: Role) -> AddNode {
+    let mut node = add_node(id, role);
+    node.description.release = Some(Release {
+        level: ClusterVersion::OLDEST_LIVE,
+        version: String::new(),
+    });
+    node
+}
+
+fn previous_managers(count: u128) -> Log {
+    let mut log = Log::default();
+    log.apply(Op::InitCluster(Box::new(begun_by(previous(
+        1,
+        Role::Manager,
+    )))));
+    for id in 2..=count {
+        log.apply(Op::AddNode(Box::new(previous(id, Role::Manager))));
+    }
+    (1..=count).for_each(|id| log.ready(id));
+    log
+}
+
+fn hold(log: &Log) -> Op {
+    let cluster = log.state.cluster().expect("a cluster");
+    let mut spec = cluster.spec.clone();
+    spec.swarmr.get_or_insert_default().hold_level = true;
+    Op::UpdateCluster {
+        version: cluster.meta.version,
+        spec: Box::new(spec),
+        worker_token: None,
+        manager_token: None,
+        unlock_key: None,
+    }
+}
+
 fn promotion(id: u128) -> Op {
     Op::UpdateNode {
         id: node(id),
@@ -41,13 +75,6 @@ fn promotion(id: u128) -> Op {
             ..NodeSpec::default()
         },
         drain_limit: None,
-    }
-}
-
-/// Returns an operation that needs level 2.
-fn newer_op() -> Op {
-    Op::RemoveToken {
-        id: TokenId::from_bits(1),
     }
 }
 
@@ -78,75 +105,96 @@ impl Log {
 }
 
 #[test]
-fn new_features_wait_for_the_last_manager_and_name_it() {
-    let mut log = older_managers(3);
-    assert_eq!(
-        (log.state.level(), log.state.next_level()),
-        (ClusterVersion::FIRST, None)
-    );
+fn the_level_rises_once_all_managers_are_upgraded_and_ready() {
+    let mut log = previous_managers(3);
+    assert_eq!(log.state.level(), ClusterVersion::OLDEST_LIVE);
     log.upgrade(3);
     log.upgrade(1);
-    let why = log.refusal(&newer_op());
-    assert!(why.contains("manager n2; upgrade it"), "{why}");
     assert_eq!(log.state.next_level(), None);
 
     log.upgrade(2);
     assert_eq!(log.state.next_level(), Some(ClusterVersion::NEWEST));
-    assert!(log.refusal(&newer_op()).contains("about to rise"));
     log.observe(2, NodeState::Down);
     assert_eq!(log.state.next_level(), None, "it may come back as it was");
-    assert!(log.refusal(&newer_op()).contains("manager n2 is not ready"));
 
     log.ready(2);
-    log.raise(ClusterVersion::SECOND, log.state.index());
+    log.raise(ClusterVersion::NEWEST, log.state.index());
     assert_eq!(
         (log.state.level(), log.state.next_level()),
-        (ClusterVersion::SECOND, Some(ClusterVersion::NEWEST))
+        (ClusterVersion::NEWEST, None)
     );
-    assert_eq!(log.state.permits(&newer_op()), Ok(()));
+}
 
-    let third = Op::CreateLocalNetwork {
-        id: network(9),
-        spec: Box::default(),
-    };
-    assert!(log.refusal(&third).contains("about to rise"));
-    log.raise(ClusterVersion::THIRD, log.state.index());
-    assert_eq!(log.state.permits(&third), Ok(()));
-    log.raise(ClusterVersion::NEWEST, log.state.index());
+#[test]
+fn hold_level_prevents_a_level_raise() {
+    let mut log = previous_managers(1);
+    log.upgrade(1);
+    assert_eq!(log.state.permits(&hold(&log)), Ok(()));
+    log.apply(hold(&log));
     assert_eq!(log.state.next_level(), None);
 }
 
 #[test]
-fn a_taint_needs_the_third_level() {
-    let update = |label: &str| Op::UpdateNode {
-        id: node(1),
-        version: 1,
-        spec: NodeSpec {
-            labels: [(label.to_owned(), String::new())].into(),
-            ..NodeSpec::default()
-        },
-        drain_limit: None,
-    };
-    assert_eq!(update("gpu").needs(), ClusterVersion::FIRST);
-    let taint = update("swarmr.taint.NoSchedule.gpu");
-    assert_eq!(taint.needs(), ClusterVersion::THIRD);
+fn an_old_cluster_permits_only_its_raise_which_no_hold_or_failed_manager_prevents() {
+    let mut log = older_managers(3);
+    log.apply(hold(&log));
+    log.observe(3, NodeState::Down);
+    for op in [promotion(1), Op::Plan(Vec::new()), Op::Report(Vec::new())] {
+        let why = log.refusal(&op);
+        assert!(why.contains("upgrade them"), "{why}");
+    }
+    let level = ClusterVersion::OLDEST_LIVE;
+    assert_eq!(log.state.next_level(), Some(level));
+    let raise = Op::RaiseLevel(Box::new(RaiseLevel {
+        level,
+        seen: log.state.index(),
+        nodes: Vec::new(),
+    }));
+    assert_eq!(log.state.permits(&raise), Ok(()));
+    assert_eq!(log.apply(raise), Reply::Done);
+    assert_eq!(log.state.permits(&Op::Plan(Vec::new())), Ok(()));
+
+    log.ready(3);
+    (1..=3).for_each(|id| log.upgrade(id));
+    assert_eq!(log.state.next_level(), None, "the hold applies again");
 }
 
 #[test]
-fn a_size_of_a_scratch_volume_on_disk_needs_the_fourth_level() {
-    let needs = |volume| {
-        let spec = json!({"Swarmr": {"TaskVolumes": [volume]}});
-        needs_of(&serde_json::from_value(spec).unwrap())
-    };
-    let in_memory = json!({"Name": "data", "SizeBytes": 1024, "Memory": true});
-    assert_eq!(needs(in_memory), ClusterVersion::THIRD);
-    let on_disk = json!({"Name": "data", "SizeBytes": 1024});
-    assert_eq!(needs(on_disk), ClusterVersion::FOURTH);
+fn the_previous_release_is_accepted_as_a_worker_but_not_as_a_manager() {
+    let mut log = Log::started();
+    assert_eq!(log.state.level(), ClusterVersion::NEWEST);
+    let worker = Op::AddNode(Box::new(previous(2, Role::Worker)));
+    assert_eq!(log.state.permits(&worker), Ok(()));
+    log.apply(worker);
+    for op in [
+        promotion(2),
+        Op::AddNode(Box::new(previous(3, Role::Manager))),
+    ] {
+        let why = log.refusal(&op);
+        assert!(
+            why.contains("too old") && why.contains("upgrade it there"),
+            "{why}"
+        );
+    }
+    log.upgrade(2);
+    assert_eq!(log.state.permits(&promotion(2)), Ok(()));
+}
+
+#[test]
+fn an_older_release_cannot_join() {
+    let log = Log::started();
+    for role in [Role::Worker, Role::Manager] {
+        let why = log.refusal(&Op::AddNode(Box::new(older(2, role))));
+        assert!(
+            why.contains("node n2 is too old for this cluster: install"),
+            "{why}"
+        );
+    }
 }
 
 #[test]
 fn level_raise_waits_until_demoted_manager_leaves_raft() {
-    let mut log = older_managers(2);
+    let mut log = previous_managers(2);
     let vote = |raft_id| Op::SetMember {
         node: node(2),
         raft_id,
@@ -165,26 +213,6 @@ fn level_raise_waits_until_demoted_manager_leaves_raft() {
     assert_eq!(log.state.next_level(), None);
     log.apply(vote(None));
     assert_eq!(log.state.next_level(), Some(ClusterVersion::NEWEST));
-}
-
-#[test]
-fn hold_level_prevents_a_level_raise() {
-    let mut log = older_managers(1);
-    log.upgrade(1);
-    let cluster = log.state.cluster().expect("a cluster");
-    let mut spec = cluster.spec.clone();
-    spec.swarmr.get_or_insert_default().hold_level = true;
-    let hold = Op::UpdateCluster {
-        version: cluster.meta.version,
-        spec: Box::new(spec),
-        worker_token: None,
-        manager_token: None,
-        unlock_key: None,
-    };
-    assert_eq!(log.state.permits(&hold), Ok(()));
-    log.apply(hold);
-    assert_eq!(log.state.next_level(), None);
-    assert!(log.refusal(&newer_op()).contains("--hold-level=false"));
 }
 
 #[test]
@@ -227,24 +255,6 @@ fn descriptions_sent_ahead_of_a_raise_count_unless_their_node_has_changed() {
     })));
     let uses_it = |id| log.state.node(node(id)).expect("a node").data_path_addr == address;
     assert_eq!([1, 2].map(uses_it), [false, true]);
-}
-
-#[test]
-fn old_nodes_are_accepted_as_workers_but_not_as_managers() {
-    let mut log = Log::started();
-    assert_eq!(log.state.level(), ClusterVersion::NEWEST);
-    let worker = Op::AddNode(Box::new(older(2, Role::Worker)));
-    assert_eq!(log.state.permits(&worker), Ok(()));
-    log.apply(worker);
-    for op in [promotion(2), Op::AddNode(Box::new(older(3, Role::Manager)))] {
-        let why = log.refusal(&op);
-        assert!(
-            why.contains("too old") && why.contains("upgrade it there"),
-            "{why}"
-        );
-    }
-    log.upgrade(2);
-    assert_eq!(log.state.permits(&promotion(2)), Ok(()));
 }
 
 #[test]

@@ -8,11 +8,11 @@ use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{Nanos, NetworkSpec};
 
 use super::*;
+use crate::Rejected;
 use crate::command::ServiceChange;
 use crate::objects::release::ReleaseStatus::{Deploying, Failed, Succeeded, Superseded};
 use crate::objects::release::{ReleaseChange, ReleaseOrigin, ReleaseStatus};
 use crate::objects::task::TaskState;
-use crate::{ClusterVersion, Rejected};
 
 const STACK: &str = "team_shop";
 
@@ -211,8 +211,7 @@ fn release_is_confined_to_its_namespace() {
 }
 
 #[test]
-fn release_needs_level_4_and_a_service() {
-    assert_eq!(create_release(0).needs(), ClusterVersion::FOURTH);
+fn release_needs_a_service() {
     let reply = Log::started().apply(create_release(0));
     let problem = "stack team_shop has no services".to_owned();
     assert_eq!(reply, Reply::Rejected(Rejected::Conflict { problem }));

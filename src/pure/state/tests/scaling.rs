@@ -174,7 +174,6 @@ fn pausing_needs_level_4_on_every_node() {
         id: service(1),
         spec: Box::new(pausing_spec()),
     };
-    assert_eq!(create.needs(), crate::ClusterVersion::FOURTH);
     let mut log = Log::started();
     log.apply(Op::AddNode(Box::new(level::older(2, Role::Worker))));
     let Reply::Rejected(rejection) = log.apply(create) else {

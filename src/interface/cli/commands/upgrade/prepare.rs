@@ -8,7 +8,7 @@ use swarmr_api_types::upgrade::{
 };
 use swarmr_client::api;
 use swarmr_spec::NodeId;
-use swarmr_state::Feature;
+use swarmr_state::ClusterVersion;
 
 use super::access::{Access, format_of, identify};
 use super::retry::{is_busy, may_be_restarting, retry};
@@ -55,9 +55,8 @@ struct Survey<'a> {
     args: &'a UpgradeArgs,
     artifacts: &'a [Artifact],
     shells: BTreeMap<String, &'a Shell>,
-    /// The ID of the node that this client talks to, and whether that can relay the steps.
+    /// The ID of the node that this client talks to.
     manager: String,
-    can_relay: bool,
 }
 
 pub(super) async fn all<'a>(
@@ -77,9 +76,6 @@ pub(super) async fn all<'a>(
         args,
         artifacts,
         shells: by_node(context, shells, &nodes).await?,
-        can_relay: nodes
-            .iter()
-            .any(|it| it.id.to_string() == manager && has_upgrades(it)),
         manager,
     };
     let mut skipped = BTreeSet::<NodeId>::new();
@@ -101,7 +97,7 @@ pub(super) async fn all<'a>(
     for node in nodes {
         let name = node.name().to_owned();
         match survey.inspect(node).await {
-            Ok(found) => inspected.extend(found),
+            Ok(found) => inspected.push(found),
             Err(failure) => failures.push(failure.about(&name)),
         }
     }
@@ -184,8 +180,16 @@ pub(super) fn release_level(node: &Node) -> Option<u32> {
     Some(node.swarmr.as_ref()?.release.as_ref()?.level)
 }
 
-fn has_upgrades(node: &Node) -> bool {
-    release_level(node) >= Some(Feature::UpgradesThroughApi.level().number())
+/// Refuses a node that would have to run beside a release with which it cannot share a cluster.
+fn check_level(level: Option<u32>) -> Result<(), Failure> {
+    let oldest = ClusterVersion::OLDEST_LIVE.number();
+    if level >= Some(oldest) {
+        return Ok(());
+    }
+    let message = format!(
+        "its release or its cluster is below format level {oldest}: upgrade all nodes at once, as the changelog describes"
+    );
+    Err(Failure::new(Exit::Conflict, message))
 }
 
 fn needs_ssh(reason: &str) -> Failure {
@@ -196,34 +200,24 @@ fn needs_ssh(reason: &str) -> Failure {
 }
 
 impl<'a> Survey<'a> {
-    /// Returns `None` in a rollback if the node's release cannot have been installed by an upgrade.
-    async fn inspect(&self, node: Node) -> Result<Option<Inspected<'a>>, Failure> {
+    async fn inspect(&self, node: Node) -> Result<Inspected<'a>, Failure> {
         let shell = self.shells.get(&node.id.to_string()).copied();
-        if self.args.rollback && shell.is_none() && !has_upgrades(&node) {
-            return Ok(None);
-        }
         if node.is_down() {
             return Err(Failure::new(Exit::Unreachable, "the node is down"));
         }
+        check_level(release_level(&node))?;
         let architecture = &node.description.platform.architecture;
         let access = match shell {
             Some(shell) => self.over_ssh(shell, architecture).await?,
-            None if !has_upgrades(&node) => {
-                return Err(needs_ssh("its release has no upgrade command"));
-            }
-            None if !self.can_relay => {
-                return Err(needs_ssh(
-                    "the manager that this client uses is too old to upgrade it",
-                ));
-            }
             None => Access::Api(node.id),
         };
         let installation = self.inspect_when_idle(&node, &access).await?;
-        Ok(Some(Inspected {
+        check_level(Some(installation.level))?;
+        Ok(Inspected {
             node,
             access,
             installation,
-        }))
+        })
     }
 
     /// Returns `None` if the node has nothing to roll back.
@@ -315,12 +309,6 @@ impl<'a> Candidate<'a> {
     async fn prepare(self, context: &Context) -> Result<Target<'a>, Failure> {
         let prepare = || self.access.prepare(context, self.artifact, self.file);
         let program = retry(context, is_busy, prepare).await?;
-        if program.level.is_none() && !program.is_current && matches!(self.access, Access::Api(_)) {
-            let version = &program.version;
-            return Err(needs_ssh(&format!(
-                "{version} is too old to report the outcome through the cluster"
-            )));
-        }
         let verb = if program.is_current {
             "already runs"
         } else {

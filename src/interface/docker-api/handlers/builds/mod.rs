@@ -167,7 +167,7 @@ impl Build {
             id,
             platform,
             node: name(&self.builder).to_owned(),
-            node_id: node::id_for_dependents(&self.builder),
+            node_id: self.builder.id.to_string(),
             excluded_nodes,
         }
     }

@@ -16,7 +16,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{NodeId, Timestamp, image};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{Feature, Node, State};
+use swarmr_state::{Node, State};
 
 use crate::context::Api;
 
@@ -55,7 +55,7 @@ pub(super) async fn choose(
         }
     }
     let mut candidates = permitted.clone();
-    candidates.retain(|node| obstacle(node, request).is_none());
+    candidates.retain(|node| obstacle(node).is_none());
     let platform = request.parsed_platform();
     let platform = platform.unwrap_or_else(|| most_common_platform(state));
     let best = candidates.iter().map(|it| suitability(it, &platform)).max();
@@ -114,41 +114,22 @@ fn is_builder(node: &Node) -> bool {
 }
 
 /// Returns why a node cannot build now.
-fn obstacle(node: &Node, request: &BuildRequest) -> Option<&'static str> {
+fn obstacle(node: &Node) -> Option<&'static str> {
     if node.status.state != NodeState::Ready {
         Some("is not ready")
     } else if node.goes_down() {
         Some("is shutting down")
     } else if node.is_engine_down() {
         Some("has no working engine")
-    } else if !node.description.supports(required_feature(request)) {
-        Some("needs a newer swarmr")
     } else {
         None
     }
 }
 
-fn required_feature(request: &BuildRequest) -> Feature {
-    let stands_alone = request.node_id.is_empty() && request.bases.is_empty();
-    if stands_alone && request.contexts.is_empty() && request.ssh.is_empty() {
-        Feature::Builds
-    } else {
-        Feature::ExtraBuildInputs
-    }
-}
-
-/// Returns the ID by which later builds can ask for this builder, which is empty if it is too old.
-pub(super) fn id_for_dependents(node: &Node) -> String {
-    if !node.description.supports(Feature::ExtraBuildInputs) {
-        return String::new();
-    }
-    node.id.to_string()
-}
-
 fn none_ready(permitted: &[&Arc<Node>], request: &BuildRequest) -> ApiError {
     let listed = permitted.iter().take(MAX_LISTED);
     let reasons: Vec<String> = listed
-        .filter_map(|node| Some(format!("{} {}", name(node), obstacle(node, request)?)))
+        .filter_map(|node| Some(format!("{} {}", name(node), obstacle(node)?)))
         .collect();
     let advice = if permitted.iter().any(|node| is_builder(node)) {
         let scope = if request.namespace.is_empty() {

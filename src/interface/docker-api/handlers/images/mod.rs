@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use futures::StreamExt as _;
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName};
-use swarmr_control::daemon::NodeRequestError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -24,7 +23,6 @@ use swarmr_api_types::image::{Image, ImageList, ImageRemoved, ImagesPruned, Node
 use swarmr_control::status::name;
 use swarmr_protocol::image::HeldImage;
 use swarmr_spec::{NodeId, image};
-use swarmr_state::{Feature, Node};
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -98,7 +96,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let dry_run = req.query.strict_flag("dry-run")?;
     let state = api.read().await?;
     let mut results = futures::stream::iter(state.nodes().cloned())
-        .map(|node| async move { (prune_node(api, &node, dry_run).await, node) })
+        .map(|node| async move { (api.control.prune_images(&node, dry_run).await, node) })
         .buffered(CONCURRENCY);
     let mut rows = ImageRows::default();
     let mut errors = Vec::new();
@@ -113,19 +111,6 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     }
     let images = rows.0.into_values().collect();
     reply::ok(&ImagesPruned { images, errors })
-}
-
-async fn prune_node(
-    api: &Api,
-    node: &Node,
-    dry_run: bool,
-) -> Result<Vec<HeldImage>, NodeRequestError> {
-    if !node.description.supports(Feature::ImagePruning) {
-        return Err(NodeRequestError::new(
-            "its version of swarmr is too old; upgrade it",
-        ));
-    }
-    api.control.prune_images(node, dry_run).await
 }
 
 /// Removes an image, or one of its tags, from every node that has it.

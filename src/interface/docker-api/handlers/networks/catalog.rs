@@ -9,7 +9,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::{NetworkId, NodeId};
 use swarmr_state::assignment::Assignment;
-use swarmr_state::{AnyNetwork, ClusterVersion, FindError, State};
+use swarmr_state::{AnyNetwork, FindError, State};
 
 use crate::context::Api;
 
@@ -120,15 +120,6 @@ impl Catalog {
         match &self.source {
             Source::Manager(state) => Some(state),
             Source::Worker(_) | Source::None => None,
-        }
-    }
-
-    /// The cluster's format level; `None` outside a cluster.
-    pub(super) fn level(&self) -> Option<ClusterVersion> {
-        match &self.source {
-            Source::Manager(state) => Some(state.level()),
-            Source::Worker(assignment) => Some(assignment.level),
-            Source::None => None,
         }
     }
 

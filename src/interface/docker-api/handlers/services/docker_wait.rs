@@ -9,9 +9,9 @@
 use hyper::header::{HeaderMap, USER_AGENT};
 use swarmr_api_types::service::{Settled, UpdateStatus};
 use swarmr_api_types::{Service, Task};
+use swarmr_state::State;
 use swarmr_state::objects::service::RolloutState;
 use swarmr_state::objects::task::TaskState;
-use swarmr_state::{Feature, State};
 
 pub(crate) fn is_docker_cli(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT);
@@ -27,14 +27,8 @@ fn automatic_rollback(service: &swarmr_state::Service) -> Option<RolloutState> {
 }
 
 /// Fails the wait once an automatic rollback has completed.
-pub(crate) fn fail_if_rolled_back(
-    service: &mut Service,
-    stored: &swarmr_state::Service,
-    state: &State,
-) {
-    // At lower levels, a completed rollback stays in the status of later commands.
-    if state.supports(Feature::RolloutStatusReset)
-        && automatic_rollback(stored) == Some(RolloutState::RollbackCompleted)
+pub(crate) fn fail_if_rolled_back(service: &mut Service, stored: &swarmr_state::Service) {
+    if automatic_rollback(stored) == Some(RolloutState::RollbackCompleted)
         && let Some(update) = &mut service.update_status
     {
         update.state = RolloutState::Paused;

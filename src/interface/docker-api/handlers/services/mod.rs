@@ -127,7 +127,7 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         service.swarmr.settled = settled();
     }
     if !insert_defaults && docker_wait::is_docker_cli(&req.headers) {
-        docker_wait::fail_if_rolled_back(&mut service, found, &state);
+        docker_wait::fail_if_rolled_back(&mut service, found);
         docker_wait::end(&mut service, settled());
     }
     reply::ok(&service)

@@ -27,7 +27,7 @@ use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::migration::may_run_once;
 use swarmr_state::objects::volume::{Affinity, BindCause, Binding, CopyRecord, VolumeAction};
-use swarmr_state::{Feature, Op, Service, State};
+use swarmr_state::{Op, Service, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -239,7 +239,7 @@ pub(super) struct ArchiveTransfer {
     writer: WriteHalf<Pipe>,
     /// The services that [`Self::finish`] starts again.
     stopped: Vec<(ServiceId, String)>,
-    /// This manager. `None` if the cluster's format level cannot suspend services, but only stop them.
+    /// This manager. `None` if it has left the cluster.
     suspending_manager: Option<NodeId>,
     /// Another node that the volume is bound to, and on which it is lost. A restore takes the binding over.
     pub(super) lost_node: Option<NodeId>,
@@ -269,9 +269,7 @@ impl ArchiveTransfer {
             reader,
             writer,
             stopped: Vec::new(),
-            suspending_manager: api
-                .here()
-                .filter(|_| state.supports(Feature::ServiceSuspension)),
+            suspending_manager: api.here(),
             lost_node: None,
             binding: state.volume_binding(name).cloned(),
         })
@@ -606,8 +604,7 @@ impl ArchiveTransfer {
 
 /// Returns whether `node` has the only copy of an unbound volume, and all of its tasks can follow it.
 fn can_bind_only_copy(state: &State, name: &str, node: NodeId) -> bool {
-    state.supports(Feature::VolumeBindings)
-        && state.volume_node(name).is_none()
+    state.volume_node(name).is_none()
         && !state.is_network_volume(name)
         && state.volume_holders(name).iter().all(|it| *it == node)
         && state

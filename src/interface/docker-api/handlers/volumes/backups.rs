@@ -14,11 +14,11 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::State;
 use swarmr_state::objects::protection::{
     Destination, DestinationAccess, ProtectionChange, RestoredBackup,
 };
 use swarmr_state::objects::volume::VolumeAction;
-use swarmr_state::{Feature, State};
 
 use super::archive::{
     ArchiveTransfer, check_name, internal, is_stopping, out_of_order, restore_node,
@@ -210,8 +210,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
 /// If this fails, a later restore at worst asks which lineage is meant.
 async fn record_restore(api: &Api, name: String, node: NodeId, backup: Option<RestoredBackup>) {
     let state = api.control.local_state();
-    if state.supports(Feature::RestoreRecords)
-        && state.volume_node(&name).is_none_or(|bound| bound == node)
+    if state.volume_node(&name).is_none_or(|bound| bound == node)
         && let Err(error) = api
             .propose(operation(ProtectionChange::BackupRestored { name, backup }))
             .await
@@ -271,9 +270,6 @@ fn choose_node(
             "node {hostname} does not respond. If it is gone, run `swarmr node rm --force {hostname}` and \
              restore again"
         ),
-        Some(node) if !node.description.supports(Feature::VolumeProtection) => {
-            format!("the swarmr on node {hostname} is too old to restore it; upgrade that node")
-        }
         _ => return Ok(node),
     };
     Err(refused(name, problem).into())

@@ -18,7 +18,7 @@ use swarmr_protocol::volume::{ArchiveError, ArchiveMessage};
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::Setting;
 use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
-use swarmr_state::{Feature, Op, Reply, State};
+use swarmr_state::{Op, Reply, State};
 use tokio::time::{Instant, timeout_at};
 
 use super::node;
@@ -94,15 +94,10 @@ pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> H
 /// ahead, because the volume may be down, and the promotion checks the replica again.
 async fn check_replica(
     api: &Api,
-    state: &State,
     name: &str,
     plan: &FailoverPlan,
     deadline: Instant,
 ) -> Result<(), ApiError> {
-    let holder = state.node(plan.to);
-    if !holder.is_some_and(|node| node.description.supports(Feature::ReplicaChecks)) {
-        return Ok(());
-    }
     let request = ArchiveMessage::CheckReplica {
         volumes: plan.volumes.clone(),
         snapshot_at: plan.snapshot_at,
@@ -157,7 +152,7 @@ async fn choose_replica(
     let check = async |plan: &FailoverPlan| {
         let placed = compute::dry_run(|| api.control.check_failover(state, plan)).await;
         placed.map_err(|rejection| api.conceal_rejection(rejection))?;
-        check_replica(api, state, name, plan, deadline).await
+        check_replica(api, name, plan, deadline).await
     };
     let Err(refusal) = check(&first).await else {
         return Ok(first);

@@ -18,7 +18,6 @@ use swarmr_protocol::load::ProxyStatus;
 use swarmr_proxy::Readiness;
 use swarmr_proxy::process::Status;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
-use swarmr_state::Feature;
 use swarmr_state::assignment::{Assignment, Stamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -46,8 +45,6 @@ struct Submitted {
     index: Option<u64>,
     /// The version of the proxy's configuration.
     version: u64,
-    /// Whether the leader waits for each task's requests. Otherwise the confirmation waits for all.
-    reports_tasks: bool,
 }
 
 /// Passes assignments to the proxy.
@@ -118,7 +115,6 @@ impl Submitter {
     ) {
         let mut next = Submitted {
             stamp: assignment.stamp,
-            reports_tasks: assignment.level.supports(Feature::DrainTimeout),
             ..Submitted::default()
         };
         if let Some(configurator) = &self.configurator {
@@ -201,14 +197,10 @@ impl Tracker {
             let proxy = self.proxy.borrow_and_update().clone();
             let in_kernel = self.progress.borrow_and_update().applied;
             draining.submit(submitted.stamp, submitted.version, Instant::now());
-            let mut drained = proxy.drained;
-            if submitted.reports_tasks {
-                // The leader must learn of these before the confirmation.
-                let tasks = proxy.draining.iter().filter_map(|it| it.parse().ok());
-                publish(&self.in_flight, tasks.collect());
-                drained = drained.max(proxy.listed);
-            }
-            let drained = draining.advance(drained, Instant::now());
+            // The leader must learn of these before the confirmation.
+            let tasks = proxy.draining.iter().filter_map(|it| it.parse().ok());
+            publish(&self.in_flight, tasks.collect());
+            let drained = draining.advance(proxy.drained.max(proxy.listed), Instant::now());
             publish(&self.drained, drained);
             publish(&self.applied, drained.min(in_kernel));
             if proxy.configured >= submitted.version {

@@ -6,7 +6,6 @@ use swarmr_net::overlay::mac_of;
 use swarmr_runtime::{StandaloneContainer, StandaloneEndpoint};
 use swarmr_spec::engine_network::engine_name;
 use swarmr_spec::{NetworkId, RequestId};
-use swarmr_state::Feature;
 use swarmr_state::assignment::{Assignment, SHORT_ID};
 use swarmr_state::objects::standalone::{
     AttachedContainer, AttachmentChanges, CHANGES_MAX, NAME_BYTES_MAX, NAMES_MAX, NodeAttachments,
@@ -21,9 +20,6 @@ pub(super) struct Attachable {
 
 /// The attachable networks of an assignment, by the names of their engine networks.
 pub(super) fn attachable_networks(assignment: &Assignment) -> BTreeMap<String, Attachable> {
-    if !assignment.level.supports(Feature::StandaloneContainers) {
-        return BTreeMap::new();
-    }
     let attachable = |id, is_overlay| Attachable { id, is_overlay };
     let overlays = assignment.networks.iter().filter(|it| it.attachable);
     let overlays = overlays.map(|it| {

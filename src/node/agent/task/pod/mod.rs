@@ -90,8 +90,8 @@ pub(crate) fn is_plain(config: &TaskConfig) -> bool {
             || extension.fs_group.is_some()
             || spec.needs_sandbox()
     });
-    // While the node can still be downgraded, a subpath is left to the engine, because an older
-    // agent would take the sandbox for the task's container.
+    // A stored assignment below level 3 describes containers that run without a sandbox, because their
+    // subpaths were left to the engine.
     !is_extended && (!config.level.supports(Feature::Pods) || Sandbox::of(spec).is_none())
 }
 

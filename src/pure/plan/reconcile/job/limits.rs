@@ -9,7 +9,7 @@ use swarmr_spec::{Mode, ServiceSpec, Timestamp};
 use swarmr_state::objects::job::{End, Outcome, Run};
 use swarmr_state::objects::job_tally::{RuleMatch, Tally};
 use swarmr_state::objects::task::{DesiredState, Waiting};
-use swarmr_state::{Feature, State, Task};
+use swarmr_state::{State, Task};
 
 use super::has_completed;
 use crate::reconcile::reconciler::ServiceReconciler;
@@ -201,10 +201,8 @@ impl Progress<'_> {
         let last_failed = tasks
             .filter(|task| task.has_failed())
             .max_by_key(|task| task.status.applied_at);
-        // Managers of older releases would drop the indexes.
-        let has_indexes = self.limits.indexed && self.state.supports(Feature::JobPolicies);
         let ranges = |indexes: &BTreeSet<u64>| {
-            IndexRange::covering(indexes.iter().copied().filter(|_| has_indexes))
+            IndexRange::covering(indexes.iter().copied().filter(|_| self.limits.indexed))
         };
         End {
             at,

@@ -186,7 +186,7 @@ fn outage_ends(
 
 /// Returns the vacant slots whose nodes accept tasks. A paused or tainted node gets no new task.
 fn vacant_on_open_nodes(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Slot> {
-    let admission = Admission::of(reconciler.state, &reconciler.service.spec);
+    let admission = Admission::of(&reconciler.service.spec);
     slots
         .iter()
         .copied()

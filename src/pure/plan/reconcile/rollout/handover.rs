@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use swarmr_state::Task;
 use swarmr_state::objects::service::Hold;
 use swarmr_state::objects::task::{DesiredState, PREPARED, TaskState, Waiting};
-use swarmr_state::{Feature, Task};
 
 use super::strategy::Strategy;
 use crate::reconcile::reconciler::ServiceReconciler;
@@ -90,7 +90,7 @@ impl Handover {
 }
 
 /// A task with init containers or a sandbox reaches the state `ready` only after it was allowed to
-/// start, so its node reports through the message instead. Nodes of older releases do not.
+/// start, so its node reports through the message instead.
 fn is_prepared(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     if reconciler.is_lost(task) {
         return false;
@@ -98,10 +98,5 @@ fn is_prepared(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     if task.status.state != TaskState::Preparing {
         return task.status.state >= TaskState::Ready;
     }
-    let spec = reconciler.spec_of(task);
-    let has_init_containers = !spec.inheriting_init_containers().is_empty();
-    let node = task.node.and_then(|id| reconciler.state.node(id));
-    let is_older = node.is_some_and(|node| !node.description.supports(Feature::PreparedPods));
     *task.status.message == *PREPARED
-        || (is_older && (has_init_containers || spec.uses_pod_features()))
 }

@@ -196,7 +196,7 @@ pub(crate) fn is_open(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
     let Some(node) = slot.node() else {
         return !ordered::is_partitioned(reconciler, slot);
     };
-    let admission = Admission::of(reconciler.state, &reconciler.service.spec);
+    let admission = Admission::of(&reconciler.service.spec);
     let node = reconciler.state.node(node);
     node.is_some_and(|node| node.takes_tasks() && admission.reject(node).is_none())
 }

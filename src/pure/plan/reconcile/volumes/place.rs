@@ -7,7 +7,7 @@ use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::{Affinity as VolumeAffinity, VolumeProblem, VolumeUse};
-use swarmr_state::{Feature, State, Task};
+use swarmr_state::{State, Task};
 
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile::node_loss;
@@ -276,10 +276,7 @@ fn wait_for_brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -
         Some(ReplaceAfter::Silence(silence)) => node.silent_since() + silence,
         Some(ReplaceAfter::Never) | None => node.silent_since() + ReplaceAfter::CAUTIOUS,
     };
-    if until <= reconciler.now
-        || node.is_drained()
-        || !reconciler.state.supports(Feature::VolumeBindings)
-    {
+    if until <= reconciler.now || node.is_drained() {
         return None;
     }
     reconciler.wake(until);

@@ -117,7 +117,7 @@ proptest! {
     #[test]
     fn incremental_assignments_equal_complete_ones(
         seed in any::<u64>(),
-        level in prop::sample::select(vec![ClusterVersion::SECOND, ClusterVersion::NEWEST]),
+        level in prop::sample::select(vec![ClusterVersion::OLDEST_LIVE, ClusterVersion::NEWEST]),
         first in shape(),
         bits in any::<u8>(),
         steps in prop::collection::vec(step(), 1..40),

@@ -13,7 +13,6 @@ use swarmr_state::{ClusterVersion, Node, Op, Reply};
 use crate::nodes::Machine;
 use crate::rounds::rounds;
 use crate::show::clock;
-use crate::specs::{Settings, spec};
 use crate::world::World;
 
 /// More role changes than any cluster in these tests needs to converge.
@@ -294,15 +293,15 @@ fn assert_converged(world: &World) {
 /// The managers would reject its promotion every time.
 #[test]
 fn a_node_with_an_older_swarmr_is_not_chosen() {
-    let mut world = World::at_level(1, ClusterVersion::FIRST);
+    let mut world = World::at_level(1, ClusterVersion::OLDEST_LIVE);
     let raised = world.propose(Op::RaiseLevel(Box::new(RaiseLevel {
-        level: ClusterVersion::SECOND,
+        level: ClusterVersion::NEWEST,
         seen: world.state.index(),
         nodes: Vec::new(),
     })));
     assert_eq!(
         (raised, world.state.level()),
-        (Reply::Done, ClusterVersion::SECOND)
+        (Reply::Done, ClusterVersion::NEWEST)
     );
     for name in ["n2", "n3"] {
         world.add_node(&Machine::named(name));
@@ -333,23 +332,5 @@ proptest! {
         let steady_output = world.watch_managers(Nanos::from_secs(3_600));
         assert_eq!(steady_output.lines().count(), 1, "{steady_output}");
         assert_converged(&world);
-    }
-}
-
-/// A manager of an older release could not decode the reason why the task would wait.
-#[test]
-fn a_taint_is_an_ordinary_label_below_the_third_level() {
-    for (level, is_placed) in [
-        (ClusterVersion::SECOND, true),
-        (ClusterVersion::THIRD, false),
-    ] {
-        let mut world = World::at_level(1, level);
-        let node = world.state.nodes().next().expect("a node").id;
-        world.taint_node(node, "gpu:NoSchedule", true);
-        world.create_service(spec("web", &Settings::new()));
-        world.plan();
-        let id = world.task_named("web.1").expect("a desired task");
-        let task = world.state.task(id).expect("the task");
-        assert_eq!(task.node.is_some(), is_placed);
     }
 }

@@ -32,7 +32,7 @@ fn world(seed: u64, level: ClusterVersion) -> World {
 
 /// One replica with the default restart policy, whose image is missing.
 fn rejected_service() -> World {
-    let mut world = world(1, ClusterVersion::THIRD);
+    let mut world = world(1, ClusterVersion::NEWEST);
     world.agents.set_image(IMAGE, Image::Missing);
     let settings = [("image", IMAGE), ("replicas", "1")];
     let settings: Settings = settings
@@ -86,7 +86,7 @@ proptest! {
     fn attempts_and_log_entries_are_bounded_under_any_permanent_failure(
         seed: u64,
         shape in shape(),
-        level in prop::sample::select(vec![ClusterVersion::SECOND, ClusterVersion::THIRD]),
+        level in prop::sample::select(vec![ClusterVersion::OLDEST_LIVE, ClusterVersion::NEWEST]),
         failure in prop::sample::select(vec![Image::Missing, Image::Fails, Image::Crashes(1)]),
         delay in prop::sample::select(vec![0_usize, 1, 5, 20]),
         backoff in prop::sample::select(vec!["1", "2"]),

@@ -10,7 +10,7 @@
 //! node drain NAME now|LENGTH         tasks that remain after that time are stopped
 //! node shutdown|boot NAME            its host shuts down gracefully, or returns
 //! node label NAME LABEL=VALUE · node cpus NAME N · node has NAME ssd:1 · node device NAME gpu:0
-//! node taint|untaint NAME TAINT · node level NAME N
+//! node taint|untaint NAME TAINT
 //! namespace NAME [weight=N] [quota=LIST] · shares
 //! network create NAME [SUBNET]
 //! service create|update NAME WORD=VALUE …      (specs.rs defines the keys)
@@ -51,11 +51,10 @@ use swarmr_spec::network::{Ipam, IpamConfig};
 use swarmr_spec::{Availability, Nanos, NetworkId, NetworkSpec, NodeId, Role};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::objects::job::Removal;
-use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::VolumeAction;
-use swarmr_state::{ClusterVersion, Op, Reply, Service};
+use swarmr_state::{Op, Reply, Service};
 
 use crate::loads;
 use crate::nodes::Machine;
@@ -107,18 +106,6 @@ impl Script {
             ["node", verb @ ("taint" | "untaint"), name, taint] => {
                 let node = self.node(name);
                 self.world.taint_node(node, taint, *verb == "taint")
-            }
-            ["node", "level", name, level] => {
-                let level = match *level {
-                    "2" => ClusterVersion::SECOND,
-                    "3" => ClusterVersion::THIRD,
-                    _ => ClusterVersion::NEWEST,
-                };
-                let node = self.node(name);
-                let version = String::new();
-                self.world
-                    .describe_node(node, |it| it.release = Some(Release { level, version }));
-                Reply::Done
             }
             ["namespace", name, words @ ..] => self.world.write_namespace(name, words),
             ["pod", verb, name] => self.world.delete_pod(verb, name),

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use swarmr_spec::container::{ContainerSpec, Mount};
 use swarmr_spec::extension::init::InitContainer;
 use swarmr_spec::extension::{
-    AffinityRule, Amount, Autoscale, ContainerRole, DisruptionBudget, Extension, FieldFile,
-    Ordered, PodField, Rebalance, RestartExtension, RollingExtension, Strategy, TaskContainer,
-    TaskVolume,
+    AffinityRule, Amount, Autoscale, ContainerRole, DisruptionBudget, Extension, Ordered,
+    Rebalance, RestartExtension, RollingExtension, Strategy, TaskContainer,
 };
 use swarmr_spec::policy::{RestartCondition, RestartPolicy, UpdateConfig};
 use swarmr_spec::schedule::Concurrency;
@@ -145,27 +144,6 @@ fn volume(driver: &str) -> Mount {
     }
 }
 
-fn token_volume(audience: &str) -> TaskVolume {
-    let token = FieldFile {
-        path: "token".to_owned(),
-        field: PodField::TokenFor(audience.to_owned()),
-        mode: None,
-    };
-    TaskVolume {
-        name: audience.to_owned(),
-        fields: vec![token],
-        ..TaskVolume::default()
-    }
-}
-
-fn scratch_volume(bytes: &str) -> TaskVolume {
-    TaskVolume {
-        name: "scratch".to_owned(),
-        size_bytes: Some(bytes.parse().expect("a number of bytes")),
-        ..TaskVolume::default()
-    }
-}
-
 /// Parses rules such as `near=app:db,topology:node.labels.zone,preferred`, separated by `;`.
 fn rules(settings: &Settings, key: &str) -> Vec<AffinityRule> {
     let rules = settings.get(key).into_iter().flat_map(|it| it.split(';'));
@@ -285,10 +263,6 @@ fn extension(settings: &Settings) -> Option<Extension> {
         priority: setting("priority").map_or(0, |text| text.parse().expect("a priority")),
         preempt: setting("preempt").map(|text| text == "yes"),
         containers: all("containers").map(container).collect(),
-        task_volumes: all("audience")
-            .map(token_volume)
-            .chain(all("scratch-bytes").map(scratch_volume))
-            .collect(),
         ..Extension::default()
     };
     (extension != Extension::default()).then_some(extension)

@@ -14,7 +14,7 @@ use swarmr_spec::service::Platform;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp, image};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
-use swarmr_state::{Feature, Node, State};
+use swarmr_state::{Node, State};
 
 use super::{ImageHolder, ImageOrigin, NeededImages, select_holder, without_superseded};
 
@@ -164,7 +164,6 @@ impl ImageUse {
     pub fn targets(&self, state: &State, source: &ImageHolder) -> Vec<Arc<Node>> {
         let can_take = |node: &&Arc<Node>| {
             is_usable(node)
-                && node.description.supports(Feature::SpareImageCopies)
                 && runs_image(node, source)
                 && (self.is_expected_on(node.id) || !self.is_foreign_builder(node))
         };

@@ -10,8 +10,8 @@ use swarmr_spec::protection::{
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 
 use super::ImageBackups;
+use crate::State;
 use crate::objects::drill::DrillStep;
-use crate::{Feature, State};
 
 /// The content of [`crate::Op::ChangeProtection`]. Each request replies with its log index as the
 /// version, which is also the ID of the backup run that it starts.
@@ -238,21 +238,6 @@ impl ProtectionChange {
             | Self::ContentReplaced { name, .. }
             | Self::RequestBackup { name, .. } => Some(name),
             _ => None,
-        }
-    }
-
-    pub(crate) fn feature(&self) -> Feature {
-        let sets_copies =
-            |change: &PlannedProtection| matches!(change, PlannedProtection::SetCopies { .. });
-        match self {
-            Self::Drill { .. } => Feature::Drills,
-            Self::CreateReadOnlyDestination { .. } | Self::TakeOverDestination { .. } => {
-                Feature::ReadOnlyDestinations
-            }
-            Self::ReportImages { .. } => Feature::ImageBackups,
-            Self::BackupRestored { .. } => Feature::RestoreRecords,
-            Self::Plan(changes) if changes.iter().any(sets_copies) => Feature::UnboundVolumeBackups,
-            _ => Feature::VolumeProtection,
         }
     }
 

@@ -2,7 +2,6 @@
 
 use super::super::routing::routed;
 use super::*;
-use crate::ClusterVersion;
 use crate::assignment::AssignmentCache;
 
 fn adopt(shared_networks: &[&str]) -> Op {
@@ -25,7 +24,6 @@ fn nodes_learn_the_namespace_of_running_tasks() {
     log.start(1, app("shop_web", "web"));
     let mut cache = AssignmentCache::default();
     cache.update(&log.state, &BTreeSet::new());
-    assert_eq!(adopt(&[]).needs(), ClusterVersion::FIFTH);
     refused(log.apply(adopt(&[])), "--shared-network back");
     accepted(log.apply(adopt(&["back"])));
     cache.update(&log.state, &BTreeSet::new());

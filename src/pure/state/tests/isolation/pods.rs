@@ -6,7 +6,6 @@ use swarmr_spec::file::FileId;
 use super::super::files::{self, secret, with_secret};
 use super::super::routing::routed;
 use super::*;
-use crate::ClusterVersion;
 use crate::objects::service::RolloutState;
 
 fn is_ready(log: &Log) -> bool {
@@ -82,7 +81,6 @@ fn a_sidecars_files_image_and_reservations_count_like_the_main_containers() {
             auth: swarmr_spec::secret::SecretPayload::new("{}"),
         }),
     };
-    assert_eq!(create.needs(), ClusterVersion::THIRD);
     accepted(log.apply(create));
     log.running(1, 1, 1);
     assert_eq!(log.state.usage(node(1)).nano_cpus, 3_000_000_000);

@@ -4,7 +4,7 @@ use swarmr_spec::OperationId;
 
 use super::super::isolation::operator_in;
 use super::*;
-use crate::{ClusterVersion, Document, DocumentScope, Origin, token_key_document};
+use crate::{Document, DocumentScope, Origin, token_key_document};
 
 fn paths<'a>(documents: impl Iterator<Item = &'a std::sync::Arc<Document>>) -> Vec<String> {
     documents.map(|it| it.key.path()).collect()
@@ -66,7 +66,6 @@ fn a_write_needs_the_version_that_was_read() {
         vec![change(&log.state, key("secrets/team/a"), &json!(1))],
         Vec::new(),
     );
-    assert_eq!(create.needs(), ClusterVersion::THIRD);
     accepted(log.apply(create.clone()));
     assert!(is_retried(&log.apply(create)));
     let update = write(

@@ -10,7 +10,7 @@ use crate::assignment::{AssignedPod, AssignmentCache};
 use crate::objects::account_token::AccountToken;
 use crate::objects::cluster::Authority;
 use crate::objects::rotation::{NextRoot, RootChange};
-use crate::{ClusterVersion, Task, TaskMetadata, token_key_document};
+use crate::{Task, TaskMetadata, token_key_document};
 
 /// Returns a Deployment that reads the ConfigMap `settings`, its token and the root certificates.
 fn config_reading_deployment() -> ServiceSpec {
@@ -191,24 +191,6 @@ fn only_a_document_that_a_pod_reads_changes_assignments() {
     }
     log.store("configmaps/team/settings", Value::Null);
     assert_eq!(log.assignment_of(1).named_files, []);
-}
-
-#[test]
-fn token_audiences_and_affinity_expressions_need_level_4() {
-    let file = json!({"Path": "token", "Field": {"TokenFor": "vault"}});
-    let rule = json!({"MatchExpressions": [{"Key": "app", "Operator": "Exists"}]});
-    for extension in [
-        json!({"TaskVolumes": [{"Name": "files", "Fields": [file]}]}),
-        json!({"Affinities": [rule]}),
-        json!({"AntiAffinities": [rule]}),
-    ] {
-        let create = Op::CreateService {
-            id: service(1),
-            spec: serde_json::from_value(json!({"Swarmr": extension})).unwrap(),
-            login: None,
-        };
-        assert_eq!(create.needs(), ClusterVersion::FOURTH, "{extension}");
-    }
 }
 
 #[test]

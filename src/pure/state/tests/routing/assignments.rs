@@ -228,7 +228,6 @@ fn the_cost_of_a_change_does_not_depend_on_other_backends_or_certificates() {
 fn the_host_of_the_web_ui_gets_challenges_but_no_routes() {
     let name = |log: &Log, host: &str| configure(log, &json!({"UiHost": host}));
     let mut cluster = CheckedCluster::new();
-    assert_eq!(name(&cluster.log, "a.test").needs(), ClusterVersion::FIFTH);
     cluster.after(|log| accepted(log.apply(name(log, "ui.a.test"))));
     let routing = cluster.after(|log| change(log, challenge("ui.a.test")));
     assert_eq!(routing.challenges.len(), 1);

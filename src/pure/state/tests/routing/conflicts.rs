@@ -133,7 +133,6 @@ fn a_secret_exists_for_as_long_as_a_webhook_uses_it() {
     if let Op::CreateWebhook { want, .. } = &mut webhook {
         want.authorization_secret = Some("key".to_owned());
     }
-    assert_eq!(webhook.needs(), ClusterVersion::THIRD);
     refused(log.apply(webhook.clone()), "secret key not found");
     create_secret(&mut log, 1, "key", "value");
     accepted(log.apply(webhook));

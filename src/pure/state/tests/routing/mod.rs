@@ -114,32 +114,6 @@ pub(super) fn failed(host: &str, source: CertificateSource) -> CertificateChange
 }
 
 #[test]
-fn everything_about_routes_needs_level_3() {
-    let log = Log::started();
-    let create = |spec: Value| Op::CreateService {
-        id: service(1),
-        spec: serde_json::from_value(spec).unwrap(),
-        login: None,
-    };
-    let mut slack = monitoring::create_webhook("chat");
-    assert_eq!(slack.needs(), ClusterVersion::SECOND);
-    if let Op::CreateWebhook { want, .. } = &mut slack {
-        want.format = "slack".parse().unwrap();
-    }
-    for op in [
-        create(json!({"Swarmr": {"Routes": [{"Host": "a.test", "Port": 80}]}})),
-        create(json!({"Labels": {LABEL: "a.test=80"}})),
-        create(json!({"Swarmr": {"Update": {"MaxErrorRate": 0.1}}})),
-        configure(&log, &json!({"Domain": "test"})),
-        Op::ChangeCertificates(Box::new(challenge("a.test"))),
-        users::create_user("alice"),
-        slack,
-    ] {
-        assert_eq!(op.needs(), ClusterVersion::THIRD, "{op:?}");
-    }
-}
-
-#[test]
 fn a_failed_rollout_is_rolled_back_once_and_only_at_its_version() {
     let mut log = Log::started();
     log.create(1, image(named("web"), "web:1"));

@@ -38,35 +38,6 @@ fn auth_backends(log: &Log) -> Option<usize> {
 }
 
 #[test]
-fn each_option_needs_level_4() {
-    let log = Log::started();
-    let routes = [
-        "a.test,redirect-to=b.test",
-        "a.test=80,request-header=A:b",
-        "a.test=80,remove-response-header=A",
-        "a.test=80,hsts",
-        "a.test=80,compress",
-        "a.test=80,rate-limit=1/s",
-        "a.test=80,forward-auth=login:80",
-        "a.test=80,backend-tls=insecure",
-        "a.com=80,challenge=dns",
-        "*.a.com=80",
-    ];
-    let create = |route| Op::CreateService {
-        id: service(1),
-        spec: serde_json::from_value(json!({"Labels": {LABEL: route}})).unwrap(),
-        login: None,
-    };
-    let settings = [
-        configure(&log, &json!({"ProxyProtocolFrom": ["10.0.0.1"]})),
-        configure(&log, &json!({"AcmeDns": {"Provider": "pdns"}})),
-    ];
-    for op in routes.map(create).into_iter().chain(settings) {
-        assert_eq!(op.needs(), ClusterVersion::FOURTH, "{op:?}");
-    }
-}
-
-#[test]
 fn an_older_worker_blocks_the_options_or_serves_no_routes() {
     let mut log = Log::started();
     accepted(log.create(1, routed("web", PROTECTED)));

@@ -4,7 +4,6 @@ use swarmr_api_types::client::Client;
 use swarmr_api_types::{Node, Swarm};
 use swarmr_client::api;
 use swarmr_spec::Role;
-use swarmr_state::Feature;
 
 use crate::commands::cluster::{get_swarm, token};
 use crate::connect::context::Context;
@@ -12,11 +11,7 @@ use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};
 
 /// Prints the consequences, and fails unless the user has confirmed them with `--yes`.
-pub(super) async fn confirm(
-    context: &Context,
-    swarm: &Swarm,
-    is_confirmed: bool,
-) -> Result<(), Failure> {
+pub(super) async fn confirm(context: &Context, is_confirmed: bool) -> Result<(), Failure> {
     if context.client.uses_certificate() {
         return Err(Failure::usage(
             "--emergency cannot be used remotely: it revokes the root CA that signed your client certificate",
@@ -26,22 +21,6 @@ pub(super) async fn confirm(
     let nodes = context.call(api::nodes::list()).await?;
     let clients = context.call(api::clients::list()).await?;
     context.say(&consequences(&nodes, &clients));
-    let is_old = |node: &Node| {
-        node.manager_status.is_some()
-            && node
-                .swarmr
-                .as_ref()
-                .and_then(|it| it.release.as_ref())
-                .is_none_or(|release| {
-                    release.level < Feature::EmergencyKeyReplacement.level().number()
-                })
-    };
-    if swarm.spec.holds_level() || nodes.iter().any(is_old) {
-        context.say(
-            "warning: below format level 4, the key of service account tokens, the routes' keys and the sessions are \
-             not replaced. Upgrade all managers, run \"swarmr update --hold-level=false\", and then rotate again.",
-        );
-    }
     if is_confirmed {
         Ok(())
     } else {

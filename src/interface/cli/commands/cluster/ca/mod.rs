@@ -85,7 +85,7 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
     }
     if args.rotate {
         if args.emergency {
-            emergency::confirm(context, &swarm, args.yes).await?;
+            emergency::confirm(context, args.yes).await?;
         }
         begin(context, &swarm, &args).await?;
         if args.detach {
@@ -236,9 +236,7 @@ fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
         let text = match certificate(node) {
             _ if is_down(node) && is_emergency => "is down: it must rejoin with a join token",
             _ if is_down(node) => "is down: start it, or remove it with swarmr node rm",
-            None => {
-                "does not report its certificate: upgrade it if it runs an older swarmr version"
-            }
+            None => "does not report its certificate",
             Some(certificate) if !certificate.trouble.is_empty() => certificate.trouble.as_str(),
             Some(_) => "is waiting for its certificate",
         };

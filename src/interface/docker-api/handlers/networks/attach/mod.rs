@@ -21,7 +21,6 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::attachment::{AttachError, ReservedAttachment};
 use swarmr_spec::RequestId;
 use swarmr_spec::network::is_nodes_own;
-use swarmr_state::Feature;
 use swarmr_state::objects::standalone::AttachRequest;
 
 use self::body::{CreateBody, fill_endpoint, requested_addresses};
@@ -184,23 +183,6 @@ async fn reserve(
         return Ok(None);
     }
     let catalog = Catalog::cached(api);
-    // A node that has just started does not know the cluster's format level yet and skips this
-    // check. The managers check the level too.
-    if catalog
-        .level()
-        .is_some_and(|level| !level.supports(Feature::StandaloneContainers))
-    {
-        return match catalog.find(name)? {
-            None => Ok(None),
-            Some(_) => Err(ApiError::new(
-                StatusCode::CONFLICT,
-                format!(
-                    "cannot attach a container to network {name} before the cluster's upgrade is \
-                     complete; \"swarmr status\" shows what is left"
-                ),
-            )),
-        };
-    }
     let (address, address6) = requested_addresses(endpoint, name)?;
     let request = AttachRequest {
         id: RequestId::from_bits(api.control.fresh_id()),

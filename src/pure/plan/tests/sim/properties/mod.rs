@@ -56,7 +56,7 @@ fn allowed_to_run(state: &State, service: ServiceId) -> impl Iterator<Item = &Ta
 fn check_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     // The planner must also be correct in a cluster that is held at the previous level.
     let level = if seed.is_multiple_of(4) {
-        ClusterVersion::SECOND
+        ClusterVersion::OLDEST_LIVE
     } else {
         ClusterVersion::NEWEST
     };
