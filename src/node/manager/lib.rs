@@ -378,7 +378,7 @@ async fn follow_leadership(
             }
             lead.send_replace(None);
         }
-        if is_leader && current.is_none() {
+        if is_leader && current.is_none() && leader::reach_live_level(&store, term, &stop).await {
             let term_ended = stop.child_token();
             let handle = leader::lead(
                 store.clone(),

@@ -24,7 +24,6 @@ use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSe
 use swarmr_protocol::session::{Opening, ToAgent, ToManager, report_weight, shortened};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::Role;
-use swarmr_state::Feature;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
@@ -299,10 +298,10 @@ async fn receive_loop(
                     condition.clock_ahead = clocks.estimated_skew(condition.clock_ahead);
                 });
             }
-            Ok(ToAgent::Assign(assignment)) => {
-                if !deliver(config, *assignment) {
-                    return SessionEnd::Lost;
-                }
+            Ok(ToAgent::Assign(_)) => {
+                let error = "the leader's swarmr is too old; upgrade the managers";
+                config.agent.record_attempt(RECEIVE_ACTIVITY, Some(error));
+                return SessionEnd::Lost;
             }
             Ok(ToAgent::AssignChunk { bytes, is_last }) => {
                 if let Err(error) = reassembly.add(&bytes, is_last).await {
@@ -346,12 +345,6 @@ fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
     config.agent.set_unreachable_managers(BTreeSet::new());
     config.agent.record_attempt(RECEIVE_ACTIVITY, None);
     true
-}
-
-/// Returns whether the cluster version supports requests for the leader's time.
-fn supports_clock_check(agent: &Agent) -> bool {
-    let known = agent.assignment();
-    known.is_some_and(|known| known.level.supports(Feature::ClockChecks))
 }
 
 /// Returns whether the assignment comes from an earlier term than the current one.
@@ -428,7 +421,7 @@ async fn send_loop(
             _ = lease_timer.tick(), if config.agent.needs_lease() => {
                 ToManager::MayRun(Moment::now().0)
             }
-            () = sleep_until(clock_check_at), if supports_clock_check(&config.agent) => {
+            () = sleep_until(clock_check_at)  => {
                 clock_requests += 1;
                 clock_check_at = if clock_requests < SAMPLES_MIN {
                     Instant::now() + INITIAL_CLOCK_INTERVAL

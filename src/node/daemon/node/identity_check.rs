@@ -17,7 +17,6 @@ use swarmr_manager::Manager;
 use swarmr_manager::peers::{ask, start_of};
 use swarmr_protocol::control::{ControlRequest, ControlResponse, Found};
 use swarmr_spec::NodeId;
-use swarmr_state::Feature;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -90,8 +89,7 @@ impl Node {
     async fn query_managers(&self) -> Option<Found> {
         let mut others = self.known_managers();
         others.retain(|manager| manager.node != self.id);
-        // Managers of older releases do not support the check.
-        if others.is_empty() || !self.disk.level().supports(Feature::IdentityChecks) {
+        if others.is_empty() {
             return Some(Found::You);
         }
         let control_request = ControlRequest::FindMe {

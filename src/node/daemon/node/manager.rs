@@ -1,22 +1,16 @@
 //! Starts and stops a node's manager, and restarts it when the cluster version is raised.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_manager::{Manager, ManagerConfig};
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_state::objects::level::NotUnderstood;
-use swarmr_state::{ClusterVersion, Feature, State};
+use swarmr_state::{ClusterVersion, State};
 
 use super::Node;
 use crate::peers::loads::UsageClient;
 use crate::storage::keyring;
-
-/// The Raft leader lease to use until all managers run a release later than the first. A leader of
-/// the first release serves lease reads for nearly this long, so no member may vote for another
-/// candidate sooner.
-const FIRST_LEASE: Duration = Duration::from_millis(200);
 
 impl Node {
     /// Starts the manager with this Raft ID. Does nothing if one is already running.
@@ -53,16 +47,12 @@ impl Node {
             agent: self.agent.clone(),
             pool: self.pool.clone(),
         };
-        let mut timing = self.raft_timing;
-        if !self.disk.level().supports(Feature::ShortLeaderLease) {
-            timing.lease = timing.lease.max(FIRST_LEASE);
-        }
         let config = ManagerConfig {
             loads: Arc::new(loads),
             node: self.id,
             raft_id,
             dir: self.disk.raft(),
-            timing,
+            timing: self.raft_timing,
             fresh_id: super::fresh_id,
             sealing,
             introduced: self.introduced.clone(),

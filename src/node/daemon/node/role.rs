@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::bail;
 use swarmr_net::tick;
 use swarmr_spec::Role;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
-use swarmr_state::{ClusterVersion, Feature};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -114,14 +114,11 @@ async fn reconcile(
 fn certificate_is_due(node: &Node, desired: Option<&Assignment>) -> bool {
     let since = desired.map_or(0, |desired| desired.trust.since);
     // A manager's first certificate lacks the log index at which the managers confirmed its role,
-    // so peers that have not learned of that role yet would refuse it. Renew it to add the index,
-    // unless the managers may run an older release, which never includes one.
-    let requires_role_index =
-        desired.is_some_and(|desired| desired.level.supports(Feature::CertificateLogIndexes));
+    // so peers that have not learned of that role yet would refuse it. Renew it to add the index.
     let identity = node.identity();
     identity.is_some_and(|identity| {
         let has_role_index = identity.as_of().is_some() || node.role() == Role::Worker;
-        certificate::is_due(node, &identity, since) || requires_role_index && !has_role_index
+        certificate::is_due(node, &identity, since) || desired.is_some() && !has_role_index
     })
 }
 

@@ -39,7 +39,7 @@ use swarmr_spec::NodeId;
 use swarmr_state::assignment::SharedTables;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{Feature, Reply, State};
+use swarmr_state::{Reply, State};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -61,6 +61,7 @@ use crate::session::SessionLimits;
 use crate::store::{LocalProposeError, Store};
 
 pub(crate) use self::failures::Failures;
+pub(crate) use self::level::reach_live_level;
 pub(crate) use self::liveness::Liveness;
 pub(crate) use self::sessions::{Outbox, SessionId};
 
@@ -393,7 +394,7 @@ impl Leader {
                 Ok(_) => {
                     self.failures.clear(NODE_STATUS);
                     self.liveness.taken(&observations);
-                    self.record_unresponsive_times(state, &observations).await;
+                    self.record_unresponsive_times(&observations).await;
                 }
                 Err(LocalProposeError::NotLeader) => {}
                 Err(error) => {
@@ -407,9 +408,9 @@ impl Leader {
     /// Records how long the nodes that were just declared down had been silent, so that
     /// `--replace-after` counts from their last message. If this write is lost, it counts from when
     /// they were declared down, which only delays the replacement.
-    async fn record_unresponsive_times(&mut self, state: &State, observations: &[NodeObservation]) {
+    async fn record_unresponsive_times(&mut self, observations: &[NodeObservation]) {
         let unresponsive_times = self.liveness.unresponsive_times(observations);
-        if unresponsive_times.is_empty() || !state.supports(Feature::DelayedReplacement) {
+        if unresponsive_times.is_empty() {
             return;
         }
         if let Err(error) = self

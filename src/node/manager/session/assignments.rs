@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use bytes::Bytes;
+use swarmr_protocol::ASSIGNMENT_BYTES_MAX;
 use swarmr_protocol::session::ToAgent;
-use swarmr_protocol::{ASSIGNMENT_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::{AssignmentDelta, AssignmentParts, TableVersion};
 use swarmr_state::encoding::codec;
-use swarmr_state::{ClusterVersion, Feature};
 use tokio::sync::{mpsc, watch};
 
 use crate::leader::LeaderHandle;
@@ -23,12 +22,10 @@ pub(super) fn activity(node: NodeId) -> String {
     format!("sending tasks to node {node}")
 }
 
-/// Sends `frames` the node's newest assignment whenever the previous one has been taken. `level` is
-/// the newest that the agent supports, and `offered` are the tables that it has. Returns when the
-/// leader closes the session.
+/// Sends `frames` the node's newest assignment whenever the previous one has been taken. `offered`
+/// are the tables that the agent has. Returns when the leader closes the session.
 pub(super) async fn stream(
     node: NodeId,
-    level: ClusterVersion,
     offered: Vec<TableVersion>,
     mut assignments: watch::Receiver<Option<Arc<AssignmentParts>>>,
     frames: mpsc::Sender<Bytes>,
@@ -47,9 +44,6 @@ pub(super) async fn stream(
         let offered = offered.clone();
         let tables = leader.tables.clone();
         let encoded = thread.run(move || {
-            if !level.supports(Feature::IncrementalAssignments) {
-                return encode_full(&new).map(|frame| vec![frame]);
-            }
             match old {
                 Some(old) => chunks(&AssignmentDelta::between(Some(&old), &new)),
                 None => {
@@ -78,11 +72,11 @@ pub(super) async fn stream(
 fn chunks(delta: &AssignmentDelta) -> anyhow::Result<Vec<Bytes>> {
     let mut rest = Bytes::from(codec::encode(delta)?);
     if rest.len() > ASSIGNMENT_BYTES_MAX {
-        return Err(too_large(
-            rest.len(),
-            ASSIGNMENT_BYTES_MAX,
-            "move services off that node",
-        ));
+        let mib = rest.len() >> 20;
+        let limit = ASSIGNMENT_BYTES_MAX >> 20;
+        bail!(
+            "its assignment of {mib} MiB exceeds the limit of {limit} MiB: move services off that node"
+        );
     }
     let mut frames = Vec::new();
     while !rest.is_empty() {
@@ -93,28 +87,6 @@ fn chunks(delta: &AssignmentDelta) -> anyhow::Result<Vec<Bytes>> {
     Ok(frames)
 }
 
-/// Encodes an assignment for an agent that does not support differences.
-fn encode_full(assignment: &AssignmentParts) -> anyhow::Result<Bytes> {
-    let frame = frame(&ToAgent::Assign(Box::new(
-        assignment.clone().into_assignment(),
-    )))?;
-    if frame.len() > FRAME_BYTES_MAX {
-        Err(too_large(
-            frame.len(),
-            FRAME_BYTES_MAX,
-            "upgrade swarmr on that node",
-        ))
-    } else {
-        Ok(frame)
-    }
-}
-
 fn frame(message: &ToAgent) -> anyhow::Result<Bytes> {
     Ok(codec::encode(message)?.into())
-}
-
-fn too_large(bytes: usize, limit: usize, fix: &str) -> anyhow::Error {
-    let mib = bytes >> 20;
-    let limit = limit >> 20;
-    anyhow!("its assignment of {mib} MiB exceeds the limit of {limit} MiB: {fix}")
 }

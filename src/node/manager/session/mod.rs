@@ -15,9 +15,9 @@ use swarmr_protocol::reconnect::HEARTBEAT_INTERVAL;
 use swarmr_protocol::session::{FirstMessage, ToAgent, ToManager};
 use swarmr_protocol::{AGENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::State;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec;
-use swarmr_state::{ClusterVersion, State};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -76,10 +76,6 @@ pub(crate) async fn serve(
         return;
     };
     let hello = first.message;
-    let level = match &hello {
-        ToManager::Hello { description, .. } => description.level(),
-        _ => ClusterVersion::FIRST,
-    };
     if let Some(known) = store.state().node(node) {
         let caller = Caller {
             connection: &connection,
@@ -94,6 +90,14 @@ pub(crate) async fn serve(
         {
             peers::drop_stale_connections(store.pool(), node);
         }
+    }
+    // The report of a clone names no release, so this comes after the check for clones.
+    if let ToManager::Hello { description, .. } = &hello
+        && let Err(error) = description.check_release()
+    {
+        tracing::debug!(%node, %error, "session refused");
+        connection.close(&error.to_string());
+        return;
     }
     let session = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);
     let outbox = Outbox::default();
@@ -119,7 +123,7 @@ pub(crate) async fn serve(
     let time_request = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
-        () = assignments::stream(node, level, first.tables, assigned, frames, &handle) => "closed by the leader",
+        () = assignments::stream(node,  first.tables, assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &time_request) => ended,
         ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_shift) => ended,
         () = handle.inbox.closed() => "leadership changed",
