@@ -14,7 +14,7 @@ fn line(cells: [&str; 4]) -> String {
 }
 
 #[test]
-fn the_manual_lists_the_features_of_every_level() {
+fn the_manual_lists_the_features_of_the_last_step() {
     let numbers = LEVELS.iter().rev().map(|entry| entry.level.number());
     assert!(numbers.eq(1..=ClusterVersion::NEWEST.number()));
 
@@ -22,7 +22,10 @@ fn the_manual_lists_the_features_of_every_level() {
     let manual = std::fs::read_to_string(&path).unwrap();
     let (introduction, _) = manual.split_once(HEAD).unwrap();
     let mut expected = format!("{introduction}{HEAD}");
-    for entry in LEVELS {
+    for entry in LEVELS
+        .iter()
+        .filter(|entry| entry.level > ClusterVersion::OLDEST_LIVE)
+    {
         let level = entry.level.to_string();
         let release = format!("**{}**", entry.release);
         expected.push_str(&line([&format!("**{level}**"), &release, "", ""]));

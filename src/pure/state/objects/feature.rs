@@ -21,8 +21,8 @@ pub struct FeatureDescription {
     pub until_then: &'static str,
 }
 
-/// Declares the features of each level. Those that users need to know about are followed by their
-/// row in the manual, and the others have a comment.
+/// Declares the features of each level. Those of the newest level that users need to know about are
+/// followed by their row in the manual, and the others have a comment.
 macro_rules! features {
     ($($level:ident $release:literal {$(
         $(#[$comment:meta])*
@@ -59,7 +59,8 @@ macro_rules! features {
     };
 }
 
-// A released feature keeps its level and its meaning, because two releases replay one log.
+// A released feature keeps its level and its meaning, because stored logs are replayed. Those up to
+// `ClusterVersion::OLDEST_LIVE` are for stored data only: a running cluster has all of them.
 features! {
     SIXTH "swarmr 0.4.0" {
         StateChecks, Rollbacks =>
@@ -69,61 +70,22 @@ features! {
     }
 
     FIFTH "swarmr 0.3.0" {
-        AtomicReleases =>
-            "[A release as one operation](shipping.md)",
-            until_then: "The client updates the services one by one. Deployments do not wait for each other, \
-             and only `--rollback` rolls a stack back. Migrations can be interrupted, and run in \
-             rollbacks. The files' secrets replace rotated ones. The API's `AppliesReleases` is \
-             false.";
-        RotationReleases =>
-            "[A rotation by short name as a release](secrets.md#rotate-a-secret)",
-            until_then: "The command updates or restarts the services and waits for them. The new value stays \
-             stored if they fail.";
-        RollbackAfterRollback =>
-            "`service rollback` after an automatic rollback",
-            until_then: "It reports that the update is already undone.";
-        OneOffJobs, UiHost, StackAdoption =>
-            "`swarmr exec`, `--ui-host`, and adopting a stack with `namespace create --adopt` or \
-             `client create --stack`";
-        IngressRewrites =>
-            "[`rewrite-target` and `use-regex`](routes.md#annotations-of-ingresses)",
-            until_then: "They are ignored, and regular expressions are refused.";
-        OrphanedPods =>
-            "`kubectl delete --cascade=orphan` of a workload";
-        ReadinessPort =>
-            "The [readiness port](entry-point.md#readiness)",
-            nodes: "All";
-        FloatingIps, Drills =>
-            "[Floating IP addresses](entry-point.md#floating-ip-addresses), \
-             [drills](backups.md#drills)",
-            nodes: "Those that take part";
-        UnboundVolumeBackups, BindMountBackups, ImageBackups =>
-            "Backups of unbound volumes, bind mounts and built images",
-            nodes: "Those with the volume or mount",
-            until_then: "They are not backed up.";
-        ReadOnlyDestinations =>
-            "Read-only backup destinations, and taking one over";
-        TrustedControllers, TokenSecrets =>
-            "Pods as [trusted controllers](kubernetes-access.md#trusted-controllers), and \
-             [lasting tokens](kubernetes-access.md#lasting-tokens)",
-            until_then: "A controller needs the rights of the workloads that it acts on. Token Secrets stay \
-             empty.";
-        ExtraBuildInputs =>
-            "Builds with `additional_contexts`, `ssh` or the images of other services",
-            nodes: "The builder",
-            until_then: "They work if the builder and the manager that you connect to are upgraded.";
-        /// A node finds an image by `NAME@ID`.
-        ImageLookupByNameAndId;
-        /// A node keeps spare copies of built images.
-        SpareImageCopies;
+        /// A release is one operation, which the leader finishes.
+        AtomicReleases;
+        /// A rotation records the value that it replaces.
+        RotationReleases;
+        /// A rollback after an automatic one returns to the revision before.
+        RollbackAfterRollback;
+        /// Nodes answer on the readiness port.
+        ReadinessPort;
+        /// A node can hold floating IP addresses.
+        FloatingIps;
         /// Removing a namespace releases its builders.
         BuilderRelease;
         /// A restore is recorded, and supersedes replicas, once it has succeeded.
         RestoreRecords;
         /// A backup's status records whether it was scheduled, and which snapshot was verified.
         BackupRunDetails;
-        /// The planner chooses the target of an automatic failover.
-        PlannedFailoverTargets;
         /// A volume fails over automatically if its tasks have died with their engine.
         EngineOutageFailover;
         /// The state tracks the failures of a replica's rounds.
@@ -136,8 +98,6 @@ features! {
         LaterReplicas;
         /// A restore, an undelete or a release can take the place of a pending promotion.
         AbandonedPromotions;
-        /// A node checks its replica before a failover.
-        ReplicaChecks;
         /// The holder of a replica knows the services that would follow a failover.
         ReplicaFollowers;
         /// Failovers and waiting tasks report where the data of a lost volume remains.
@@ -157,54 +117,24 @@ features! {
     }
 
     FOURTH "swarmr 0.2.0" {
-        Builds, VolumeProtection, VolumeRetention, EarlyRenewal =>
-            "[Builds](builds.md), [scheduled backups](backups.md), [replicas](replicas.md), \
-             `volume undelete`, `route renew`, and early renewal of certificates (ARI)";
-        StackHistory =>
-            "The [history of a stack](shipping.md#releases)",
-            until_then: "None is kept.";
-        ExtendedRouteOptions, DnsChallenge, ProxyProtocol =>
-            "The second table of [route options](routes.md#options), and `--proxy-protocol-from`",
-            nodes: "All, except for `challenge`";
-        IdlePause, ExternalEndpoints =>
-            "Autoscaling with `idle=pause`; Services for [servers outside the \
-             cluster](selector-services.md#servers-outside-the-cluster)",
-            nodes: "All";
-        KubernetesWebhooks, PersistentVolumes, TokenAudiences, TerminationMessages,
-        JobPolicies, JobRunRemoval =>
-            "Kubernetes: webhooks, PersistentVolumes, tokens with an `audience`, termination \
-             messages, the [policies of Jobs](jobs.md#kubernetes-jobs-and-cronjobs), and deleting \
-             a CronJob's Jobs";
-        EphemeralContainers =>
-            "`kubectl debug`",
-            nodes: "The pod's";
-        DrainTimeout =>
-            "`--drain-timeout`",
-            until_then: "A stopping task has 8 s to finish its routed requests.";
-        AffinityExpressions, DefaultLogDriver =>
-            "Affinity rules with expressions, and the cluster's default log driver";
-        ScratchDiskLimits =>
-            "The size of a scratch volume on disk",
-            nodes: "Those that are to run the task";
-        IngressIsolation =>
-            "Separation of namespaces on the network `ingress`",
-            until_then: "Their tasks can reach each other there.";
-        EmergencyKeyReplacement =>
-            "Replacing all keys [after a compromise](cluster-security.md#after-a-compromise)",
-            until_then: "Only the root and the join tokens are replaced.";
-        UpgradeRecords =>
-            "Audit records of upgrades",
-            until_then: "They are only in the manager's own log.";
-        /// A node can be upgraded without SSH.
-        UpgradesThroughApi;
-        /// A node prunes its images on request.
-        ImagePruning;
-        /// A node keeps the logs of removed containers.
-        RetainedLogs;
-        /// A manager suspends the services of a volume, instead of stopping them.
-        ServiceSuspension;
-        /// An agent reports that a pod, or a task with init containers, is prepared.
-        PreparedPods;
+        /// A node takes snapshots for replicas and backups.
+        VolumeProtection;
+        /// Nodes keep the data of deleted volumes for a while.
+        VolumeRetention;
+        /// A proxy knows the second table of route options.
+        ExtendedRouteOptions;
+        /// A proxy accepts the PROXY protocol.
+        ProxyProtocol;
+        /// A node pauses idle tasks.
+        IdlePause;
+        /// A node mounts PersistentVolumes.
+        PersistentVolumes;
+        /// A task's status keeps termination messages.
+        TerminationMessages;
+        /// Namespaces are separated on the network `ingress`.
+        IngressIsolation;
+        /// An emergency rotation replaces all keys.
+        EmergencyKeyReplacement;
         /// A revision records whether it worked.
         RevisionHealth;
         /// The secrets and configs of a rollback's target count as used.
@@ -226,43 +156,36 @@ features! {
     }
 
     THIRD "swarmr 0.1.0, commit 0d2b40e8" {
-        KubernetesApi, SelectorServices, NetworkPolicies =>
-            "The Kubernetes API, selector services and network policies",
-            nodes: "All";
-        Routes, Pods, Namespaces, Users, SchedulingExtensions, VolumeBindings, VolumeMoves =>
-            "Routes, pods, namespaces, users, ordered services, and bindings and moves of volumes",
-            nodes: "Those that are to run a task that needs pod features, belongs to a namespace or is \
-             selected by a network policy";
-        SubnetChecks, HostAccess, StandaloneContainers, ExtendedDns =>
-            "[Networking](networking.md): subnet checks, host access, standalone containers, and \
-             DNS for host names, container IDs, starting tasks and stacks";
-        LocalNetworks =>
-            "Node-local networks of scope `swarm`",
-            nodes: "Those at which clients enter the published ports of a service on such a network";
-        IncrementalAssignments =>
-            "A node's assignment of up to 2 GiB",
-            nodes: "That node",
-            until_then: "The limit is 64 MiB.";
-        ClockJumps =>
-            "Following a clock that jumps back",
-            until_then: "Timestamps and schedules do not follow it.";
-        ConditionalWrites =>
-            "Complete checks of operators' requests",
-            nodes: "All, because older ones do not report their volumes",
-            until_then: "An admin's change between a request's authorization and its commit can go unnoticed.";
-        Taints, Preemption, WebhookFormats, OperatorLogDestinations =>
-            "Taints, preemption, the formats and authorization of webhooks, and log destinations \
-             for operators";
+        /// A node balances selector services.
+        SelectorServices;
+        /// A node enforces network policies.
+        NetworkPolicies;
+        /// The route label has an effect.
+        Routes;
+        /// A task can have a sandbox, and a status for each container.
+        Pods;
+        /// Volumes are bound to nodes.
+        VolumeBindings;
+        /// A node sends and receives volumes.
+        VolumeMoves;
+        /// Subnets are checked against the hosts' networks.
+        SubnetChecks;
+        /// Tasks can reach their host.
+        HostAccess;
+        /// Standalone containers can join networks.
+        StandaloneContainers;
+        /// DNS has host names, container IDs, starting tasks and stacks.
+        ExtendedDns;
+        /// A node installs node-local networks of scope `swarm`.
+        LocalNetworks;
+        /// Cluster time follows jumps of the leader's clock.
+        ClockJumps;
         /// A node whose host is alive gets a grace period, in which it can be fenced.
         DaemonTimeout;
-        /// A failed node's task can wait for it, and is kept if the node returns.
-        DelayedReplacement;
         /// A node records that its drain was forced.
         ForcedDrains;
         /// The state follows the changes of a node's addresses.
         NodeAddressChanges;
-        /// A task reports the ports on which it listens.
-        OpenPortReports;
         /// Rejected tasks have their own backoff, which delays their preparation.
         RejectionBackoff;
         /// A network remembers the gateway that a node has released.
@@ -273,36 +196,15 @@ features! {
         CaseInsensitiveNames;
         /// An update that replaces no task clears the status of a finished rollout.
         RolloutStatusReset;
-        /// Managers forward proposals to the leader in batches.
-        BatchedForwarding;
-        /// The nodes' descriptions can go ahead of the entry that raises the level.
-        BatchedLevelRaise;
     }
 
     SECOND "swarmr 0.1.0, commit 5b25437" {
-        EncryptionAtRest =>
-            "Encryption at rest",
-            until_then: "Nothing on disk is encrypted.";
-        RootRotation, ExpiringJoinTokens, RegistryLogins, QuorumRecovery, AuditLog,
-        Autoscaling, Alerts, Webhooks =>
-            "Root rotation, expiring join tokens, registry logins, quorum recovery, the audit \
-             log, autoscaling, alerts and webhooks";
-        Autolock, AutomaticManagers =>
-            "Autolock and automatic managers";
-        /// Commands carry their origin, by which retries are detected.
-        RequestOrigins;
+        /// The state directory is encrypted.
+        EncryptionAtRest;
         /// A removed node's certificate is revoked.
         CertificateRevocation;
         /// A node's certificate has the log index at which it was issued.
         CertificateLogIndexes;
-        /// Managers distinguish a node from its clone.
-        IdentityChecks;
-        /// An agent can ask for the leader's time.
-        ClockChecks;
-        /// A node announces that its host shuts down.
-        GracefulShutdown;
-        /// The leader's lease can be shorter than in the first release.
-        ShortLeaderLease;
     }
 
     FIRST "swarmr 0.1.0, commit db152f0" {}
