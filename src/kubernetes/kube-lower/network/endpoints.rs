@@ -13,7 +13,6 @@ use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::qualify;
 use swarmr_spec::selector::{ManualEndpoint, SelectorServiceSpec};
-use swarmr_state::State;
 
 use super::service::{is_api_service, owned, put};
 use crate::json::{name_of, namespace_of, protocol};

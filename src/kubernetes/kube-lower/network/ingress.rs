@@ -61,7 +61,7 @@ pub fn broken_ingresses(state: &State, cluster: &State) -> Vec<(DocumentKey, Str
             continue;
         }
         let mut problem = missing_backend(state, &ingress);
-        for address in addresses(state, &ingress) {
+        for address in addresses(&ingress) {
             let owner = owners.entry((&key.namespace, address.clone()));
             let owner = *owner.or_insert(&key.name);
             if problem.is_none() && *owner != key.name {
@@ -114,7 +114,7 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         let name = lowering.name.clone();
         let stored = lowering.stored().map(|it| it.json());
         let stored = stored.filter(|it| is_served(lowering, it));
-        let held = stored.map(|it| addresses(lowering.state, &it));
+        let held = stored.map(|it| addresses(&it));
         let errors = routes.errors_of(&name, &held.unwrap_or_default());
         if !errors.is_empty() {
             return Err(lowering.invalid(errors));
@@ -151,7 +151,7 @@ pub(crate) fn class_changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             .filter(|(key, _)| key.namespace == *namespace)
         {
             // These were not checked while they belonged to another controller.
-            let mut errors = routes.errors_of(&key.name, &addresses(lowering.state, ingress));
+            let mut errors = routes.errors_of(&key.name, &addresses(ingress));
             errors.extend(
                 fields::check(Kind::Ingress, ingress, None)
                     .err()

@@ -328,7 +328,7 @@ pub(super) fn missing_backend(state: &State, ingress: &Value) -> Option<String> 
 }
 
 /// Returns the hosts and paths that an Ingress lists.
-pub(super) fn addresses(state: &State, ingress: &Value) -> BTreeSet<String> {
+pub(super) fn addresses(ingress: &Value) -> BTreeSet<String> {
     let entries = rewritten_paths(k8s::Ingress::new(ingress));
     entries.iter().map(|it| it.route.address()).collect()
 }

@@ -26,7 +26,7 @@ const MISSED_WINDOW: Nanos = Nanos::from_secs(24 * 60 * 60);
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 const INDEX_LABEL: &str = "batch.kubernetes.io/job-completion-index";
 
-pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &mut ServiceSpec) {
+pub(super) fn apply(subject: &Subject<'_>, spec: &mut ServiceSpec) {
     let is_scheduled = subject.kind == WorkloadKind::CronJob;
     let cron_job = k8s::CronJob::new(subject.object).spec();
     // The Job in a CronJob's template has no defaults filled in.

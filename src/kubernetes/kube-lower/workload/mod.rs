@@ -254,7 +254,7 @@ fn reconcile(
 ) -> Result<ServiceId, Status> {
     let mut spec = template::lower(lowering, subject)?;
     match subject.kind {
-        WorkloadKind::Job | WorkloadKind::CronJob => job::apply(lowering, subject, &mut spec),
+        WorkloadKind::Job | WorkloadKind::CronJob => job::apply(subject, &mut spec),
         WorkloadKind::Pod => bare_pod::apply(lowering, subject, &mut spec)?,
         WorkloadKind::DaemonSet => {
             spec.mode = Mode::Global(GlobalMode {});

@@ -244,7 +244,7 @@ fn restart_successor(reconciler: &ServiceReconciler<'_>, task: &Task) -> Success
         .running_since
         .is_some_and(|since| backoff.resets_after(ended_at - since));
     let streak = if was_stable { 0 } else { task.restarts.streak };
-    let (delay, streak, rejections) = back_off(reconciler, task, &backoff, streak);
+    let (delay, streak, rejections) = back_off(task, &backoff, streak);
     let not_before = Some(ended_at + delay).filter(|start| *start > reconciler.now);
     let restarts = if inherits_restart_count(reconciler, task, spec_version) {
         DefaultBox::from(Restarts {
@@ -281,12 +281,7 @@ fn outgoing(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<TaskId> {
 /// [`Restarts::rejections`]. Rejections and exits have separate backoffs: a registry outage must
 /// not lengthen the delay after a later crash, and a crash loop must not lengthen the delay after a
 /// failed pull.
-fn back_off(
-    reconciler: &ServiceReconciler<'_>,
-    task: &Task,
-    backoff: &Backoff,
-    streak: u64,
-) -> (Nanos, u64, u64) {
+fn back_off(task: &Task, backoff: &Backoff, streak: u64) -> (Nanos, u64, u64) {
     if task.status.state == TaskState::Complete {
         return (backoff.delay(0), 0, 0);
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::HttpRoute;
 use crate::ServiceSpec;
-use crate::extension::StepUnit;
 
 /// The service label for clients that cannot set `Swarmr.Routes`. It holds one route in the
 /// command-line syntax. Further routes go in labels named `swarmr.route.NAME`.

@@ -13,6 +13,7 @@ use swarmr_spec::{
 use swarmr_state::Op;
 use swarmr_state::command::{AddNode, InitCluster, TaskReport};
 use swarmr_state::objects::cluster::{Authority, JoinTokens};
+use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::{ContainerStatus, TaskState};
 
@@ -58,6 +59,7 @@ pub(super) fn add_node(id: u128) -> AddNode {
             os: "linux".to_owned(),
             nano_cpus: 64 * CPU,
             memory_bytes: 256 * GIB,
+            release: Some(Release::of_this_program()),
             ..NodeDescription::default()
         },
     }

@@ -10,12 +10,12 @@ mod resume;
 mod update;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::volume::{CopyStatus, VolumeList};
+use swarmr_api_types::volume::CopyStatus;
 use swarmr_client::api;
 
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
-use crate::output::failure::{Exit, Failure};
+use crate::output::failure::Failure;
 use crate::output::go_types;
 
 pub(super) use archive::interrupted;

@@ -94,6 +94,7 @@ pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> H
 /// ahead, because the volume may be down, and the promotion checks the replica again.
 async fn check_replica(
     api: &Api,
+    state: &State,
     name: &str,
     plan: &FailoverPlan,
     deadline: Instant,
@@ -152,7 +153,7 @@ async fn choose_replica(
     let check = async |plan: &FailoverPlan| {
         let placed = compute::dry_run(|| api.control.check_failover(state, plan)).await;
         placed.map_err(|rejection| api.conceal_rejection(rejection))?;
-        check_replica(api, name, plan, deadline).await
+        check_replica(api, state, name, plan, deadline).await
     };
     let Err(refusal) = check(&first).await else {
         return Ok(first);

@@ -1,7 +1,7 @@
 //! `swarmr ca --rotate --emergency`: explains the consequences, and how unreachable nodes rejoin.
 
+use swarmr_api_types::Node;
 use swarmr_api_types::client::Client;
-use swarmr_api_types::{Node, Swarm};
 use swarmr_client::api;
 use swarmr_spec::Role;
 
