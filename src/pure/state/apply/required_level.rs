@@ -154,6 +154,7 @@ impl Op {
             }
             Self::Plan(changes) => changes.iter().map(Change::needs).fold(oldest, Ord::max),
             Self::SteerService { steer, .. } => steer.needs(),
+            Self::NoteRewind { .. } => Feature::Rewinds.level(),
             Self::UpdateCluster { .. }
             | Self::AddNode(_)
             | Self::UpdateNode { .. }

@@ -63,7 +63,7 @@ macro_rules! features {
 // `ClusterVersion::OLDEST_LIVE` are for stored data only: a running cluster has all of them.
 features! {
     SIXTH "swarmr 0.4.0" {
-        StateChecks, Rollbacks =>
+        StateChecks, Rewinds =>
             "[Comparing the managers' states, and following a manager that went back in \
              time](operations.md#what-may-be-done-to-a-managers-disk)",
             until_then: "Only the managers' logs are compared. Nodes that refuse their leader are reported.";

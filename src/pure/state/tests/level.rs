@@ -78,6 +78,14 @@ fn promotion(id: u128) -> Op {
     }
 }
 
+/// Returns an operation that needs the newest level.
+fn newer_op() -> Op {
+    Op::NoteRewind {
+        witness: node(1),
+        id: 1,
+    }
+}
+
 impl Log {
     pub(super) fn upgrade(&mut self, id: u128) {
         self.apply(Op::ObserveNodes(vec![NodeObservation {
@@ -105,20 +113,25 @@ impl Log {
 }
 
 #[test]
-fn the_level_rises_once_all_managers_are_upgraded_and_ready() {
+fn new_features_wait_for_the_last_manager_and_name_it() {
     let mut log = previous_managers(3);
     assert_eq!(log.state.level(), ClusterVersion::OLDEST_LIVE);
     log.upgrade(3);
     log.upgrade(1);
+    let why = log.refusal(&newer_op());
+    assert!(why.contains("manager n2; upgrade it"), "{why}");
     assert_eq!(log.state.next_level(), None);
 
     log.upgrade(2);
     assert_eq!(log.state.next_level(), Some(ClusterVersion::NEWEST));
+    assert!(log.refusal(&newer_op()).contains("about to rise"));
     log.observe(2, NodeState::Down);
     assert_eq!(log.state.next_level(), None, "it may come back as it was");
+    assert!(log.refusal(&newer_op()).contains("manager n2 is not ready"));
 
     log.ready(2);
     log.raise(ClusterVersion::NEWEST, log.state.index());
+    assert_eq!(log.state.permits(&newer_op()), Ok(()));
     assert_eq!(
         (log.state.level(), log.state.next_level()),
         (ClusterVersion::NEWEST, None)
@@ -132,6 +145,7 @@ fn hold_level_prevents_a_level_raise() {
     assert_eq!(log.state.permits(&hold(&log)), Ok(()));
     log.apply(hold(&log));
     assert_eq!(log.state.next_level(), None);
+    assert!(log.refusal(&newer_op()).contains("--hold-level=false"));
 }
 
 #[test]
