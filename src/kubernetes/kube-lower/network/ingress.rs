@@ -6,9 +6,8 @@ use serde_json::Value;
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
-use swarmr_state::{DocumentKey, Feature, State};
+use swarmr_state::{DocumentKey, State};
 
-use super::annotations::Settings;
 use super::certificates;
 use super::routes::{Routes, addresses, missing_backend};
 use super::scope::Scope;
@@ -62,7 +61,7 @@ pub fn broken_ingresses(state: &State, cluster: &State) -> Vec<(DocumentKey, Str
             continue;
         }
         let mut problem = missing_backend(state, &ingress);
-        for address in addresses(state, &ingress) {
+        for address in addresses(&ingress) {
             let owner = owners.entry((&key.namespace, address.clone()));
             let owner = *owner.or_insert(&key.name);
             if problem.is_none() && *owner != key.name {
@@ -115,7 +114,7 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         let name = lowering.name.clone();
         let stored = lowering.stored().map(|it| it.json());
         let stored = stored.filter(|it| is_served(lowering, it));
-        let held = stored.map(|it| addresses(lowering.state, &it));
+        let held = stored.map(|it| addresses(&it));
         let errors = routes.errors_of(&name, &held.unwrap_or_default());
         if !errors.is_empty() {
             return Err(lowering.invalid(errors));
@@ -130,17 +129,6 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             .flat_map(|it| certificates::notices(lowering.state, k8s::Ingress::new(it)))
         {
             lowering.notice(notice);
-        }
-        if let Some(ingress) =
-            served.filter(|_| !lowering.state.supports(Feature::ExtendedRouteOptions))
-        {
-            let settings = Settings::of(k8s::Ingress::new(ingress));
-            if settings.redirects_www || settings.route.has_extended_options() {
-                lowering.lowered.warnings.push(
-                    "metadata.annotations: redirects and upstream-vhost are ignored until the cluster has format level 4"
-                        .to_owned(),
-                );
-            }
         }
         for service in routes.services_of(&name) {
             if lowering.find(Kind::Service, &namespace, service).is_none() {
@@ -163,7 +151,7 @@ pub(crate) fn class_changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             .filter(|(key, _)| key.namespace == *namespace)
         {
             // These were not checked while they belonged to another controller.
-            let mut errors = routes.errors_of(&key.name, &addresses(lowering.state, ingress));
+            let mut errors = routes.errors_of(&key.name, &addresses(ingress));
             errors.extend(
                 fields::check(Kind::Ingress, ingress, None)
                     .err()

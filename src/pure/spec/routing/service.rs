@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::HttpRoute;
 use crate::ServiceSpec;
-use crate::extension::StepUnit;
 
 /// The service label for clients that cannot set `Swarmr.Routes`. It holds one route in the
 /// command-line syntax. Further routes go in labels named `swarmr.route.NAME`.
@@ -59,11 +58,6 @@ impl ServiceSpec {
 
     pub fn has_routes(&self) -> bool {
         !self.listed_routes().is_empty() || self.routes_from_labels().next().is_some()
-    }
-
-    /// Returns whether the spec has routes, or update settings that depend on them.
-    pub fn uses_routing(&self) -> bool {
-        self.has_routes() || self.steps_by() != StepUnit::Tasks || self.max_error_rate().is_some()
     }
 
     /// Removes the routes for which `keep` returns false, including their labels.

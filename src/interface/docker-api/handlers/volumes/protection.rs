@@ -18,7 +18,7 @@ use swarmr_protocol::volume::{ArchiveError, ArchiveMessage};
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::Setting;
 use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
-use swarmr_state::{Feature, Op, Reply, State};
+use swarmr_state::{Op, Reply, State};
 use tokio::time::{Instant, timeout_at};
 
 use super::node;
@@ -99,10 +99,6 @@ async fn check_replica(
     plan: &FailoverPlan,
     deadline: Instant,
 ) -> Result<(), ApiError> {
-    let holder = state.node(plan.to);
-    if !holder.is_some_and(|node| node.description.supports(Feature::ReplicaChecks)) {
-        return Ok(());
-    }
     let request = ArchiveMessage::CheckReplica {
         volumes: plan.volumes.clone(),
         snapshot_at: plan.snapshot_at,
