@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use swarmr::agent::Inventory;
-use swarmr::api::EngineAddress;
-use swarmr::cli::{self, DaemonArgs, DataplaneArgs, Parsed};
-use swarmr::daemon::dataplane::{self, DataplaneOptions};
-use swarmr::daemon::{self, DaemonOptions, LogFormat};
+use swarmr_agent::Inventory;
 use swarmr_api_types::format::escape_controls;
+use swarmr_cli::{DaemonArgs, DataplaneArgs, Parsed};
+use swarmr_daemon::host::dataplane::{self, DataplaneOptions};
 use swarmr_daemon::host::proxy::{self, ProxyOptions};
+use swarmr_daemon::{DaemonOptions, LogFormat};
+use swarmr_io::engine_address::EngineAddress;
 
 /// Uses mimalloc because each published cluster state is allocated on one thread and freed on
 /// others, a pattern that the C library's allocator handles slowly.
@@ -23,10 +23,10 @@ fn main() -> ExitCode {
     if let Some(subcommand) = swarmr_upgrade::Subcommand::parse(std::env::args_os().skip(1)) {
         return finish(subcommand.run());
     }
-    match cli::parse() {
+    match swarmr_cli::parse() {
         Parsed::Daemon(args) => run_daemon(*args),
         Parsed::Dataplane(args) => run_dataplane(args),
-        Parsed::Client(command) => cli::run(*command),
+        Parsed::Client(command) => swarmr_cli::run(*command, swarmr_docker_api::openapi::document),
         Parsed::Done(code) => code,
     }
 }
@@ -39,7 +39,7 @@ fn run_daemon(args: DaemonArgs) -> ExitCode {
         eprintln!("swarmr: cannot start a new session (setsid): {error}");
     }
     let timeout = args.min_election_timeout;
-    finish(daemon::run_with_min_election_timeout(
+    finish(swarmr_daemon::run_with_min_election_timeout(
         options(args),
         timeout,
     ))

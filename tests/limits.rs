@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use proptest::test_runner::Config;
 use serde_json::json;
-use swarmr::backup::{Backup, BackupKey, SALT_BYTES};
 use swarmr_control::admission::limits::{self, CLUSTER, ClusterLimits};
 use swarmr_plan::WorkQueue;
 use swarmr_spec::config::Payload;
@@ -16,6 +15,7 @@ use swarmr_spec::{
     Timestamp, TokenId,
 };
 use swarmr_state::assignment::Stamp;
+use swarmr_state::backup::{Backup, BackupKey, SALT_BYTES};
 use swarmr_state::command::{NodeObservation, ServiceAction, ServiceChange};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::registry::Credential;

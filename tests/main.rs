@@ -15,7 +15,6 @@ mod levels;
 mod limits;
 mod links;
 mod page;
-mod public_paths;
 mod real;
 mod system;
 mod tidy;

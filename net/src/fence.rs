@@ -130,9 +130,6 @@ fn cgroup_matches_container(groups: &str, containers: &BTreeSet<String>) -> bool
     whole.any(|id| groups.contains(id.as_str()))
 }
 
-#[deprecated(note = "use `DesiredFence`")]
-pub type FenceWant = DesiredFence;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,8 +30,3 @@ pub mod tunnel;
 
 use swarmr_net_core::command;
 pub use swarmr_net_core::{error_chain, host_firewall};
-
-#[deprecated(note = "use `error_chain`")]
-pub fn in_words(error: &dyn std::error::Error) -> String {
-    error_chain(error)
-}

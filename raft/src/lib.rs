@@ -93,7 +93,3 @@ mod power;
 #[cfg(test)]
 #[path = "../tests/sim/mod.rs"]
 mod sim;
-
-/// Deprecated name of [`create_from_snapshot`].
-#[doc(hidden)]
-pub use self::create_from_snapshot as plant;

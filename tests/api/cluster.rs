@@ -1,8 +1,8 @@
 //! Endpoints for the cluster and its nodes.
 
 use serde_json::json;
-use swarmr::api::EngineAddress;
-use swarmr::spec::NodeId;
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_spec::NodeId;
 
 use super::fake_control::FakeControl;
 use super::harness::{Server, version_of};

@@ -3,7 +3,7 @@
 use hyper::Method;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
-use swarmr::api::client::{Client, ClientError, Streamed};
+use swarmr_client::{Client, ClientError, Streamed};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;

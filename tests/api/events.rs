@@ -4,10 +4,10 @@ use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
-use swarmr::api::EngineAddress;
-use swarmr::spec::NodeId;
-use swarmr::state::node::NodeState;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_spec::NodeId;
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::containers::Cluster;

@@ -1,8 +1,8 @@
 //! List filters.
 
 use serde_json::json;
-use swarmr::spec::NodeId;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_spec::NodeId;
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::harness::{Recorded, Server, encoded, names, version_of};
 
@@ -159,7 +159,7 @@ async fn tasks_are_found_by_service_node_state_and_version() {
         .expect(200);
     server
         .control
-        .set_desired(old, swarmr::state::task::DesiredState::Shutdown);
+        .set_desired(old, swarmr_state::objects::task::DesiredState::Shutdown);
     let new = server.control.run_task(
         id_of("web"),
         Slot::Replica(1),

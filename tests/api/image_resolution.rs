@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use hyper::Request;
 use serde_json::{Value, json};
-use swarmr::message::image::{ImageDetails, ImageHolder, ImagePlatform, Provenance};
-use swarmr::spec::{Digest, NodeId, Timestamp};
+use swarmr_protocol::image::{ImageDetails, ImageHolder, ImagePlatform, Provenance};
+use swarmr_spec::{Digest, NodeId, Timestamp};
 
 use super::fake_control::FakeControl;
 use super::fake_engine::{CURRENT_DIGEST, FakeEngine, OLD_DIGEST};
@@ -54,7 +54,7 @@ impl Cluster {
                 provenance.aliases.push(digest);
                 provenance
                     .repositories
-                    .push(swarmr::spec::image::repository(tag));
+                    .push(swarmr_spec::image::repository(tag));
             }
             Source::Unknown => provenance.unverified_manifest = Some(image),
         }
@@ -135,7 +135,7 @@ impl Cluster {
 
     async fn forced_digest(&self, name: &str, query: &str) -> Digest {
         let (template, _) = self.force(name, query).await;
-        swarmr::spec::image::digest(template["ContainerSpec"]["Image"].as_str().unwrap()).unwrap()
+        swarmr_spec::image::digest(template["ContainerSpec"]["Image"].as_str().unwrap()).unwrap()
     }
 }
 

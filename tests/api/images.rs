@@ -1,8 +1,8 @@
 //! The images of all nodes as one list.
 
 use serde_json::json;
-use swarmr::message::image::HeldImage;
-use swarmr::spec::{NodeId, Timestamp};
+use swarmr_protocol::image::HeldImage;
+use swarmr_spec::{NodeId, Timestamp};
 
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;

@@ -1,7 +1,7 @@
 //! Jobs and schedules as clients see them.
 
 use serde_json::{Value, json};
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::harness::{Recorded, Server};
 

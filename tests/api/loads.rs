@@ -1,9 +1,9 @@
 //! The cluster's resource usage, as its nodes report it.
 
 use serde_json::{Value, json};
-use swarmr::message::load::{NodeLoad, TaskLoad, Usage};
-use swarmr::spec::{NodeId, TaskId};
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_protocol::load::{NodeLoad, TaskLoad, Usage};
+use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::harness::{Recorded, Server};
 

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use swarmr::api::ALERT_KINDS;
-use swarmr::metrics::{Kind, METRICS, Metric, Of};
+use swarmr_api_types::alert_kind::KINDS as ALERT_KINDS;
+use swarmr_metrics::{Kind, METRICS, Metric, Of};
 use test_support::golden_file;
 
 use super::harness::Server;

@@ -1,8 +1,8 @@
 //! Writing a service warns about nodes that lack its bind-mount sources.
 
 use serde_json::{Value, json};
-use swarmr::api::EngineAddress;
-use swarmr::spec::NodeId;
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_spec::NodeId;
 
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server};

@@ -1,9 +1,9 @@
 //! Networks of the cluster.
 
 use serde_json::{Value, json};
-use swarmr::spec::{NodeId, TaskId};
-use swarmr::state::task::{Slot, TaskState};
-use swarmr::state::{Change, Op};
+use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::objects::task::{Slot, TaskState};
+use swarmr_state::{Change, Op};
 
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, WAIT, encoded, names};
@@ -87,7 +87,7 @@ async fn cluster_networks_are_created_and_removed() {
     let inside = |address: &Value| {
         let address = address.as_str().and_then(|it| it.parse().ok());
         let subnet = got["IPAM"]["Config"][0]["Subnet"].as_str().unwrap();
-        let subnet: swarmr::spec::network::Subnet = subnet.parse().unwrap();
+        let subnet: swarmr_spec::network::Subnet = subnet.parse().unwrap();
         address.is_some_and(|address| subnet.contains(address))
     };
     assert!(inside(&service["VIP"]) && inside(&service["Tasks"][0]["EndpointIP"]));

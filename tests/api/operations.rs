@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use hyper::Request;
 use serde_json::{Value, json};
-use swarmr::api::EngineAddress;
-use swarmr::state::audit;
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_state::audit::file as audit;
 
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, TestResponse};

@@ -6,8 +6,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
-use swarmr::api::EngineAddress;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 

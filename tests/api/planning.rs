@@ -1,8 +1,8 @@
 //! Explanations of waiting tasks, and dry runs, over HTTP.
 
 use serde_json::{Value, json};
-use swarmr::plan::WorkQueue;
-use swarmr::state::Op;
+use swarmr_plan::WorkQueue;
+use swarmr_state::Op;
 
 use super::harness::Server;
 

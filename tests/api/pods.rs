@@ -4,7 +4,7 @@ use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
 use serde_json::{Value, json};
-use swarmr::api::Control as _;
+use swarmr_control::daemon::Control as _;
 use swarmr_spec::extension::{ContainerRole, Probe};
 use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::Op;

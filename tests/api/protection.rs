@@ -2,8 +2,8 @@
 
 use hyper::Request;
 use serde_json::{Value, json};
-use swarmr::api::Control as _;
-use swarmr::api::control::Consensus;
+use swarmr_control::daemon::Control as _;
+use swarmr_protocol::status::Consensus;
 use swarmr_spec::protection::DestinationSpec;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, NodeId, Timestamp};

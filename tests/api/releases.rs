@@ -1,8 +1,8 @@
 //! The check of a release's images before a rollback.
 
 use serde_json::json;
-use swarmr::message::image::ImageHolder;
-use swarmr::spec::Digest;
+use swarmr_protocol::image::ImageHolder;
+use swarmr_spec::Digest;
 
 use super::fake_control::FakeControl;
 use super::fake_engine::FakeEngine;

@@ -1,8 +1,8 @@
 //! The list of HTTP routes, and their traffic as the nodes report it.
 
 use serde_json::{Value, json};
-use swarmr::message::load::{NodeLoad, ProxyStatus, RouteLoad, Traffic};
-use swarmr::spec::NodeId;
+use swarmr_protocol::load::{NodeLoad, ProxyStatus, RouteLoad, Traffic};
+use swarmr_spec::NodeId;
 
 use super::harness::{Recorded, Server};
 

@@ -1,9 +1,9 @@
 //! swarmr's own service endpoints: rollout control, stop and start, and revisions.
 
 use serde_json::{Value, json};
-use swarmr::spec::NodeId;
-use swarmr::state::service::{Hold, Rollout};
-use swarmr::state::{Change, Op};
+use swarmr_spec::NodeId;
+use swarmr_state::objects::service::{Hold, Rollout};
+use swarmr_state::{Change, Op};
 
 use super::harness::{Recorded, Server};
 
@@ -182,8 +182,8 @@ async fn services_are_stopped_started_and_restarted() {
         .await
         .expect(201);
     let id = server.control.state().find_service("web").unwrap().id;
-    let slot = swarmr::state::task::Slot::Replica(1);
-    let running = swarmr::state::task::TaskState::Running;
+    let slot = swarmr_state::objects::task::Slot::Replica(1);
+    let running = swarmr_state::objects::task::TaskState::Running;
     server.control.run_task(id, slot, local_node, running);
     for _ in 0..2 {
         post_action(&server, "stop", 200).await;

@@ -1,17 +1,17 @@
 //! The status report is right with and without a quorum.
 
-use swarmr::api::control::{Consensus, LocalNodeState};
-use swarmr::api::status_report;
-use swarmr::spec::{Nanos, NodeId, Timestamp};
-use swarmr::state::job::{Cause, End, Outcome};
-use swarmr::state::node::NodeState;
-use swarmr::state::task::{DesiredState, Slot, TaskState};
-use swarmr::state::{Change, Job, Op};
+use swarmr_control::status::status_report;
+use swarmr_protocol::status::{Consensus, LocalNodeState};
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+use swarmr_state::objects::job::{Cause, End, Outcome};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
+use swarmr_state::{Change, Job, Op};
 
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server};
 use serde_json::json;
-use swarmr::api::Control as _;
+use swarmr_control::daemon::Control as _;
 
 #[tokio::test]
 async fn reports_leader_missing_nodes_and_converging_services() {

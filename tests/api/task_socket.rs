@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarmr::api::client::{Client, ClientError};
-use swarmr::api::{Control, TaskConnection, serve_with_tasks};
-use swarmr::page::WebUi;
+use swarmr_client::{Client, ClientError};
+use swarmr_control::daemon::Control;
+use swarmr_docker_api::serve_with_tasks;
+use swarmr_io::task_socket::TaskConnection;
+use swarmr_ui::WebUi;
 use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use swarmr::api::control::LocalNodeState;
-use swarmr::spec::{NodeId, Role};
+use swarmr_protocol::status::LocalNodeState;
+use swarmr_spec::{NodeId, Role};
 
 use super::harness::{Recorded, Server, service};
 

@@ -1,12 +1,12 @@
 //! Valid specs are accepted, and limits apply exactly as documented.
 
 use serde_json::json;
-use swarmr::spec::config::Payload;
-use swarmr::spec::validate::{
+use swarmr_spec::config::Payload;
+use swarmr_spec::validate::{
     MAX_CONFIG_BYTES, validate, validate_config, validate_network, validate_node,
 };
-use swarmr::spec::{ConfigSpec, NetworkSpec, NodeSpec, ServiceId, ServiceSpec};
-use swarmr::state::Op;
+use swarmr_spec::{ConfigSpec, NetworkSpec, NodeSpec, ServiceId, ServiceSpec};
+use swarmr_state::Op;
 
 use super::harness::{Server, version_of};
 

@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use swarmr::spec::secret::SecretPayload;
-use swarmr::spec::{SecretId, SecretSpec, Timestamp};
-use swarmr::state::Op;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{SecretId, SecretSpec, Timestamp};
+use swarmr_state::Op;
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::certificates::upgrade;
 use super::harness::{Recorded, Server, WAIT};

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use swarmr::spec::NodeId;
-use swarmr::state::task::{DesiredState, Slot, TaskState};
+use swarmr_spec::NodeId;
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 
 use crate::api::docker_clients;
 use crate::api::harness::{Recorded, Server, run};

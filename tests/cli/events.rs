@@ -1,8 +1,8 @@
 //! `swarmr events`.
 
 use serde_json::json;
-use swarmr::api::wire::Event;
-use swarmr::spec::Timestamp;
+use swarmr_api_types::Event;
+use swarmr_spec::Timestamp;
 
 use super::canned::Canned;
 

@@ -9,7 +9,7 @@ fn team() -> Value {
     json!({
         "Version": {"Index": 7},
         "Spec": {"Name": "team", "Labels": {"a": "1\u{1b}"}, "Quota": {"Tasks": 10, "Services": 4}, "Weight": 2},
-        "Usage": [{"Resource": swarmr::spec::namespace::QuotaResource::Tasks, "Used": 3, "Limit": 10}],
+        "Usage": [{"Resource": swarmr_spec::namespace::QuotaResource::Tasks, "Used": 3, "Limit": 10}],
         "DominantShare": 0.25, "WaitingTasks": 1
     })
 }

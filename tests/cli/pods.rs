@@ -8,7 +8,7 @@ use super::services::{SERVICE, service, task};
 fn pod() -> Value {
     let mut service = service(&Value::Null);
     service["Spec"]["Swarmr"] = json!({
-        "Container": {"ReadinessProbe": "tcp=80".parse::<swarmr::spec::extension::Probe>().unwrap()},
+        "Container": {"ReadinessProbe": "tcp=80".parse::<swarmr_spec::extension::Probe>().unwrap()},
         "Containers": [
             {"Name": "log", "ContainerSpec": {"Image": "log:1"}},
             {"Name": "late", "ContainerSpec": {"Image": "late:1"}}

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
-use swarmr::daemon::saved_identity;
-use swarmr::spec::{Nanos, Timestamp};
+use swarmr_daemon::saved_identity;
+use swarmr_spec::{Nanos, Timestamp};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::helpers::{WAIT_LIMIT, converged, create_config, id, leader, run, settled, tasks, text};

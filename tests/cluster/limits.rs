@@ -6,14 +6,14 @@ use std::fs;
 
 use anyhow::ensure;
 use serde_json::{Map, Value, json};
-use swarmr::message::AGENT_FRAME_BYTES_MAX;
-use swarmr::message::session::ToManager;
-use swarmr::spec::{TaskId, Timestamp};
-use swarmr::state::assignment::Stamp;
-use swarmr::state::codec;
-use swarmr::state::command::TaskReport;
-use swarmr::state::node::NodeDescription;
-use swarmr::state::task::TaskState;
+use swarmr_protocol::AGENT_FRAME_BYTES_MAX;
+use swarmr_protocol::session::ToManager;
+use swarmr_spec::{TaskId, Timestamp};
+use swarmr_state::assignment::Stamp;
+use swarmr_state::command::TaskReport;
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::TaskState;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use bytes::Bytes;
-use swarmr::daemon::saved_identity;
-use swarmr::message::control::{ControlRequest, ControlResponse};
-use swarmr::message::session::{ToAgent, ToManager};
-use swarmr::message::{ANSWER_BYTES_MAX, CONTROL, FRAME_BYTES_MAX, SESSION};
-use swarmr::state::codec;
+use swarmr_daemon::saved_identity;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::quic::{
     Connection, ConnectionLost, Credentials, DialError, Endpoint, RefusalCode, call,
 };
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::{ANSWER_BYTES_MAX, CONTROL, FRAME_BYTES_MAX, SESSION};
+use swarmr_state::encoding::codec;
 use testhosts::{LocalNode, eventually};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;

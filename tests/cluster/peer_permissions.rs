@@ -1,26 +1,27 @@
 //! Tests authorization between nodes. A client with a node's certificate sends every request in the
-//! table of `swarmr::access::nodes` to every node. Permitted requests must be served, and the rest
+//! table of `swarmr_access::nodes` to every node. Permitted requests must be served, and the rest
 //! must have no effect.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use swarmr::access::nodes::{NotPermitted, Rank, Request, TABLE};
-use swarmr::message::control::{ControlRequest, ControlResponse};
-use swarmr::message::join::{ReturnReply, ReturnRequest};
-use swarmr::message::session::ToManager;
-use swarmr::message::{ENGINE, RETURN};
-use swarmr::spec::{NodeId, OperationId, RequestId, TaskId, Timestamp};
-use swarmr::state::assignment::{ManagerAddr, Stamp};
-use swarmr::state::command::TaskReport;
-use swarmr::state::node::NodeDescription;
-use swarmr::state::standalone::{AttachRequest, AttachmentChanges};
-use swarmr::state::task::TaskState;
-use swarmr::state::{ClusterVersion, Op, Origin, codec};
+use swarmr_access::nodes::{NotPermitted, Rank, Request, TABLE};
 use swarmr_net::identity::{NodeIdentity, Role};
 use swarmr_net::quic::{ConnectionLost, RefusalCode};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::join::{ReturnReply, ReturnRequest};
+use swarmr_protocol::session::ToManager;
 use swarmr_protocol::upgrade::{ArtifactChunk, UpgradeStep};
+use swarmr_protocol::{ENGINE, RETURN};
+use swarmr_spec::{NodeId, OperationId, RequestId, TaskId, Timestamp};
+use swarmr_state::assignment::{ManagerAddr, Stamp};
+use swarmr_state::command::TaskReport;
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::{ClusterVersion, Op, Origin};
 use testhosts::{LocalNode, eventually};
 
 use super::helpers::{
@@ -30,7 +31,7 @@ use super::helpers::{
 use super::peer_client::{PeerClient, identity, is_connection_refused};
 
 /// Nearly the largest message that the leader accepts from an agent. `limits` tests larger ones.
-const LARGE_MESSAGE_BYTES: usize = swarmr::message::AGENT_FRAME_BYTES_MAX - (64 << 10);
+const LARGE_MESSAGE_BYTES: usize = swarmr_protocol::AGENT_FRAME_BYTES_MAX - (64 << 10);
 
 /// Returns all protocols between nodes.
 pub(super) fn protocols() -> BTreeSet<&'static str> {
@@ -177,7 +178,7 @@ impl Attacker {
             },
             Request::Upgrade => ControlRequest::Upgrade(UpgradeStep::Progress),
             Request::StoreArtifact => ControlRequest::StoreArtifact(ArtifactChunk {
-                digest: swarmr::spec::Digest::from_bytes([0; 32]),
+                digest: swarmr_spec::Digest::from_bytes([0; 32]),
                 offset: 0,
                 bytes: b"not a program".to_vec().into(),
                 is_last: true,

@@ -13,7 +13,7 @@ use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use swarmr::state::ClusterVersion;
+use swarmr_state::ClusterVersion;
 use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::helpers::{

@@ -1,23 +1,23 @@
 //! Operations that the story of `samples` has no place for. They stay as they are, too.
 
 use serde_json::json;
-use swarmr::spec::secret::SecretPayload;
-use swarmr::spec::{ClientId, ConfigId, Nanos, Role, SecretId, Timestamp, TokenId};
-use swarmr::state::alert::{Alert, Severity};
-use swarmr::state::cluster::JoinTokens;
-use swarmr::state::command::{
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{ClientId, ConfigId, Nanos, Role, SecretId, Timestamp, TokenId};
+use swarmr_state::command::origin::Refusal;
+use swarmr_state::command::{
     NewTask, RaiseLevel, Recovery, ServiceAction, ServiceChange, ServiceScaling,
 };
-use swarmr::state::level::ClusterVersion;
-use swarmr::state::origin::Refusal;
-use swarmr::state::rare::DefaultBox;
-use swarmr::state::rotation::{NextRoot, RootChange};
-use swarmr::state::scaling::Peak;
-use swarmr::state::service::{Rollout, RolloutState};
-use swarmr::state::task::{CrashLoop, DesiredState, Gate, Restarts, TaskState, Waiting};
-use swarmr::state::webhook::{Delivered, WebhookSpec};
-use swarmr::state::{Change, Job, Op};
+use swarmr_state::encoding::rare::DefaultBox;
+use swarmr_state::objects::alert::{Alert, Severity};
+use swarmr_state::objects::cluster::JoinTokens;
+use swarmr_state::objects::level::ClusterVersion;
+use swarmr_state::objects::rotation::{NextRoot, RootChange};
+use swarmr_state::objects::scaling::Peak;
+use swarmr_state::objects::service::{Rollout, RolloutState};
+use swarmr_state::objects::task::{CrashLoop, DesiredState, Gate, Restarts, TaskState, Waiting};
 use swarmr_state::objects::webhook::WebhookFormat;
+use swarmr_state::objects::webhook::{Delivered, WebhookSpec};
+use swarmr_state::{Change, Job, Op};
 
 use super::samples::{
     JOB, WEB, add_node, authority, config, description, network, new_task, node, origin,

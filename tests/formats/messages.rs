@@ -5,44 +5,44 @@ use std::net::Ipv4Addr;
 use golden::{Form, Group};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use swarmr::message::control::{self, ControlRequest, ControlResponse};
-use swarmr::message::examination::{Drift, DriftReport, Repair};
-use swarmr::message::image::{
+use swarmr_protocol::control::{self, ControlRequest, ControlResponse};
+use swarmr_protocol::examination::{Drift, DriftReport, Repair};
+use swarmr_protocol::image::{
     self, Found, HeldImage, ImageContents, ImageDetails, ImageLayer, ImagePlatform, LayerOffer,
     Provenance,
 };
-use swarmr::message::join::{
+use swarmr_protocol::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
-use swarmr::message::load::{
+use swarmr_protocol::load::{
     CounterSample, DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
 };
-use swarmr::message::session::{ToAgent, ToManager};
-use swarmr::message::volume::{
-    ArchiveError, ArchiveMessage, HeldVolume, Quiesce, TransferRefusal, TransferReply,
-    TransferRequest, VolumeUser,
-};
-use swarmr::spec::{
-    Availability, ClusterId, Digest, Nanos, NodeId, Role, ServiceId, TaskId, Timestamp,
-};
-use swarmr::state::assignment::{ManagerAddr, Stamp};
-use swarmr::state::command::TaskReport;
-use swarmr::state::condition::{Condition, Scarce, Shortage};
-use swarmr::state::level::ClusterVersion;
-use swarmr::state::node::NodeDescription;
-use swarmr::state::task::TaskState;
-use swarmr::state::{Op, Reply};
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
+use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::upgrade::{
     ArtifactChunk, ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact,
     UpgradeOrder, UpgradePhase, UpgradeProgress, UpgradeReport, UpgradeStep,
 };
+use swarmr_protocol::volume::{
+    ArchiveError, ArchiveMessage, HeldVolume, Quiesce, TransferRefusal, TransferReply,
+    TransferRequest, VolumeUser,
+};
 use swarmr_spec::protection::SnapshotCommand;
+use swarmr_spec::{
+    Availability, ClusterId, Digest, Nanos, NodeId, Role, ServiceId, TaskId, Timestamp,
+};
+use swarmr_state::assignment::{ManagerAddr, Stamp};
+use swarmr_state::command::TaskReport;
+use swarmr_state::objects::condition::{Condition, Scarce, Shortage};
+use swarmr_state::objects::level::ClusterVersion;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Op, Reply};
 
 use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
 use super::states::assignment;
-use super::{check_all_variants, check_sample};
+use super::{check_all_variants, check_all_variants_as, check_sample};
 
 const JOIN_SOURCE_FILE: &str = "protocol/join.rs";
 const STAMP: Stamp = Stamp {
@@ -287,8 +287,18 @@ fn call_format_is_compatible_with_releases() {
             progress: None,
         }))),
     ];
-    check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
-    check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);
+    check_all_variants_as(
+        &mut group,
+        "Ask",
+        ("protocol/control.rs", "ControlRequest"),
+        &requests,
+    );
+    check_all_variants_as(
+        &mut group,
+        "Answer",
+        ("protocol/control.rs", "ControlResponse"),
+        &responses,
+    );
     group.finish();
 }
 
@@ -591,8 +601,18 @@ fn image_transfer_format_is_compatible_with_releases() {
             }),
         })),
     ];
-    check_all_variants(&mut group, ("protocol/image/mod.rs", "Ask"), &requests);
-    check_all_variants(&mut group, ("protocol/image/mod.rs", "Answer"), &responses);
+    check_all_variants_as(
+        &mut group,
+        "Ask",
+        ("protocol/image/mod.rs", "ImageRequest"),
+        &requests,
+    );
+    check_all_variants_as(
+        &mut group,
+        "Answer",
+        ("protocol/image/mod.rs", "ImageResponse"),
+        &responses,
+    );
     group.finish();
 }
 
@@ -604,7 +624,7 @@ fn volume_stream_format_is_compatible_with_releases() {
     let request = TransferRequest {
         volume: volume.clone(),
         id: 7,
-        pass: swarmr::state::volume::Pass::Final,
+        pass: swarmr_state::objects::volume::Pass::Final,
     };
     check_sample(&mut group, "TransferRequest", &request);
     let replies = [

@@ -31,7 +31,7 @@ use std::path::Path;
 use golden::Group;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use swarmr::state::codec;
+use swarmr_state::encoding::codec;
 
 /// Checks a value that is encoded with the state's codec.
 fn check_sample<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
@@ -48,8 +48,18 @@ fn check_all_variants<T: Serialize + DeserializeOwned + Debug>(
     (code, name): (&str, &str),
     values: &[T],
 ) {
+    check_all_variants_as(group, name, (code, name), values);
+}
+
+/// Like [`check_all_variants`], for an enum whose samples were released under the name `prefix`.
+fn check_all_variants_as<T: Serialize + DeserializeOwned + Debug>(
+    group: &mut Group,
+    prefix: &str,
+    (code, name): (&str, &str),
+    values: &[T],
+) {
     for (number, value) in values.iter().enumerate() {
-        let sample = format!("{name}-{number:02}-{}", variant(value));
+        let sample = format!("{prefix}-{number:02}-{}", variant(value));
         check_sample(group, &sample, value);
     }
     assert_all_variants_sampled((code, name), values);
@@ -70,14 +80,11 @@ fn variant(value: &impl Debug) -> String {
 
 /// Returns an enum's variants by parsing its source.
 fn variants(code: &str, name: &str) -> BTreeSet<String> {
-    let code = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(code);
+    let code = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("src/pure")
+        .join(code);
     let code = fs::read_to_string(code).unwrap();
-    // Samples keep the name that their enum had when it was released.
-    let alias = format!(" as {name};");
-    let renamed = code
-        .lines()
-        .find_map(|line| line.strip_prefix("pub use self::")?.strip_suffix(&alias));
-    let begin = format!("pub enum {} {{", renamed.unwrap_or(name));
+    let begin = format!("pub enum {name} {{");
     let body = code.lines().skip_while(|line| *line != begin).skip(1);
     body.take_while(|line| *line != "}")
         .filter_map(|line| line.strip_prefix("    "))

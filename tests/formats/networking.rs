@@ -5,17 +5,17 @@ use std::net::Ipv4Addr;
 
 use golden::{Form, Group};
 use serde_json::json;
-use swarmr::spec::local_network::{AddressPool, LocalNetworkSpec};
-use swarmr::spec::service::Protocol;
-use swarmr::spec::{NetworkId, RequestId, Role, ServiceId, Timestamp};
-use swarmr::state::assignment::Stamp;
-use swarmr::state::command::{NodeObservation, RaiseLevel, TaskReport};
-use swarmr::state::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
-use swarmr::state::level::{ClusterVersion, Release};
-use swarmr::state::node::NodeDescription;
-use swarmr::state::standalone::{AttachRequest, AttachedContainer, AttachmentChanges};
-use swarmr::state::task::{ContainerStatus, TaskState};
-use swarmr::state::{Command, Op, Reply, State};
+use swarmr_spec::local_network::{AddressPool, LocalNetworkSpec};
+use swarmr_spec::service::Protocol;
+use swarmr_spec::{NetworkId, RequestId, Role, ServiceId, Timestamp};
+use swarmr_state::assignment::Stamp;
+use swarmr_state::command::{NodeObservation, RaiseLevel, TaskReport};
+use swarmr_state::objects::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
+use swarmr_state::objects::level::{ClusterVersion, Release};
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::standalone::{AttachRequest, AttachedContainer, AttachmentChanges};
+use swarmr_state::objects::task::{ContainerStatus, TaskState};
+use swarmr_state::{Command, Op, Reply, State};
 
 use super::check_sample;
 use super::samples::{add_node, description, network, node, setup_ops, spec, task};

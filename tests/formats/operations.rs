@@ -1,8 +1,8 @@
 //! Every operation that the log may hold.
 
 use golden::{Form, Group};
-use swarmr::spec::Timestamp;
-use swarmr::state::{Change, Command, Op};
+use swarmr_spec::Timestamp;
+use swarmr_state::{Change, Command, Op};
 
 use super::later::later;
 use super::samples::{origin, setup_ops};
@@ -34,14 +34,14 @@ fn operation_format_is_compatible_with_releases() {
         super::pod_settings::operations(),
         super::protection::operations(),
         vec![Op::NoteBuild {
-            node: swarmr::spec::NodeId::from_bits(1),
+            node: swarmr_spec::NodeId::from_bits(1),
             image: "web:latest".to_owned(),
             stage: swarmr_state::command::BuildStage::Started,
         }],
         super::releases::operations(),
         vec![Op::NoteUpgrade {
-            node: swarmr::spec::NodeId::from_bits(1),
-            artifact: swarmr::spec::Digest::from_bytes([7; 32]),
+            node: swarmr_spec::NodeId::from_bits(1),
+            artifact: swarmr_spec::Digest::from_bytes([7; 32]),
             stage: swarmr_state::command::UpgradeStage::Rollback,
         }],
         super::pod_settings::idle_pause(),
@@ -58,10 +58,10 @@ fn operation_format_is_compatible_with_releases() {
         }
     }
     assert_all_variants_sampled(("state/command/change.rs", "Change"), &changes);
-    assert_all_variants_sampled((SOURCE_FILE, "Steer"), &actions);
+    assert_all_variants_sampled((SOURCE_FILE, "ServiceAction"), &actions);
     check_all_variants(&mut group, (SOURCE_FILE, "Op"), &ops);
     let op = Op::RemoveNetwork {
-        id: swarmr::spec::NetworkId::from_bits(2),
+        id: swarmr_spec::NetworkId::from_bits(2),
     };
     let at = Timestamp(1_000);
     let command = Command::new(at, op);

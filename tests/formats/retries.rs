@@ -1,9 +1,9 @@
 //! Samples of what format level 3 added for paced retries.
 
 use golden::{Form, Group};
-use swarmr::spec::ServiceId;
-use swarmr::state::assignment::{AssignedTask, DesiredPhase};
-use swarmr::state::task::{PreparationDelay, Restarts, Slot};
+use swarmr_spec::ServiceId;
+use swarmr_state::assignment::{AssignedTask, DesiredPhase};
+use swarmr_state::objects::task::{PreparationDelay, Restarts, Slot};
 
 use super::check_sample;
 use super::samples::task;

@@ -5,26 +5,26 @@ use std::net::Ipv4Addr;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use swarmr::spec::network::Subnet;
-use swarmr::spec::remote::ClientRole;
-use swarmr::spec::secret::SecretPayload;
-use swarmr::spec::{
+use swarmr_spec::network::Subnet;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{
     Availability, ClientId, ClusterId, ConfigId, ConfigSpec, NetworkId, NodeId, OperationId,
     RequestId, Role, SecretId, SecretSpec, ServiceId, ServiceSpec, TaskId, Timestamp, TokenId,
     UnlockKey,
 };
-use swarmr::state::cluster::{Authority, JoinTokens};
-use swarmr::state::command::{AddNode, InitCluster, NewTask, NodeObservation, TaskReport};
-use swarmr::state::condition::Condition;
-use swarmr::state::host_network::HostNetwork;
-use swarmr::state::level::{ClusterVersion, Release};
-use swarmr::state::node::{NodeDescription, NodeState};
-use swarmr::state::rare::DefaultBox;
-use swarmr::state::registry::Credential;
-use swarmr::state::rotation::{NextRoot, RootChange};
-use swarmr::state::task::{ContainerStatus, DesiredState, Slot, TaskState};
-use swarmr::state::token::JoinToken;
-use swarmr::state::{Change, Op, Origin, RegistryAuth};
+use swarmr_state::command::{AddNode, InitCluster, NewTask, NodeObservation, TaskReport};
+use swarmr_state::encoding::rare::DefaultBox;
+use swarmr_state::objects::cluster::{Authority, JoinTokens};
+use swarmr_state::objects::condition::Condition;
+use swarmr_state::objects::host_network::HostNetwork;
+use swarmr_state::objects::level::{ClusterVersion, Release};
+use swarmr_state::objects::node::{NodeDescription, NodeState};
+use swarmr_state::objects::registry::Credential;
+use swarmr_state::objects::rotation::{NextRoot, RootChange};
+use swarmr_state::objects::task::{ContainerStatus, DesiredState, Slot, TaskState};
+use swarmr_state::objects::token::JoinToken;
+use swarmr_state::{Change, Op, Origin, RegistryAuth};
 
 pub(super) const WEB: ServiceId = ServiceId::from_bits(1 << 64 | 1);
 pub(super) const JOB: ServiceId = ServiceId::from_bits(2 << 64 | 2);

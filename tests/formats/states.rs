@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use golden::{Form, Group};
-use swarmr::backup::{Backup, BackupKey, SALT_BYTES};
-use swarmr::spec::{ConfigId, Timestamp};
-use swarmr::state::assignment::{Assignment, AssignmentCache, AssignmentDelta, Stamp};
-use swarmr::state::{Command, Op, Origin, Reply, State};
+use swarmr_spec::{ConfigId, Timestamp};
+use swarmr_state::assignment::{Assignment, AssignmentCache, AssignmentDelta, Stamp};
+use swarmr_state::backup::{Backup, BackupKey, SALT_BYTES};
+use swarmr_state::{Command, Op, Origin, Reply, State};
 
 use super::check_sample;
 use super::samples::{config, node, origin, setup_ops};

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use golden::{Form, Group};
 use serde_json::json;
-use swarmr::plan::WorkQueue;
-use swarmr::spec::{Nanos, NodeId, Role, ServiceId, Timestamp};
-use swarmr::state::assignment::Stamp;
-use swarmr::state::command::{NodeObservation, RaiseLevel, Recovery, TaskReport};
-use swarmr::state::level::{ClusterVersion, Release};
-use swarmr::state::node::NodeState;
-use swarmr::state::task::{Displaced, Replacement, TaskState, Waiting};
-use swarmr::state::volume::{
+use swarmr_plan::WorkQueue;
+use swarmr_spec::{Nanos, NodeId, Role, ServiceId, Timestamp};
+use swarmr_state::DocumentContent;
+use swarmr_state::assignment::AssignedPod;
+use swarmr_state::assignment::Stamp;
+use swarmr_state::command::ServiceAction;
+use swarmr_state::command::{NodeObservation, RaiseLevel, Recovery, TaskReport};
+use swarmr_state::objects::level::{ClusterVersion, Release};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::{Displaced, Replacement, TaskState, Waiting};
+use swarmr_state::objects::volume::{
     BindCause, NodeVolume, Pass, TransferReport, TransferStatus, VolumeAction, VolumeProblem,
     VolumeWait,
 };
-use swarmr::state::{Change, Command, Op, Reply, State, Task};
-use swarmr_state::DocumentContent;
-use swarmr_state::assignment::AssignedPod;
-use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::volume::{
     CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, PersistentVolume, Storage,
     StoredRecord, VolumeSource,
 };
+use swarmr_state::{Change, Command, Op, Reply, State, Task};
 
 use super::samples::{add_node, description, node, setup_ops, spec, task};
 use super::{check_all_variants, check_sample};
@@ -97,7 +97,7 @@ impl Cluster {
             let id = node(number);
             let version = cluster.state.node(node(number)).unwrap().meta.version;
             let mut spec = cluster.state.node(id).unwrap().spec.clone();
-            spec.availability = swarmr::spec::Availability::Active;
+            spec.availability = swarmr_spec::Availability::Active;
             cluster.apply(Op::UpdateNode {
                 id,
                 version,

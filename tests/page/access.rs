@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 
 use hyper::Request;
 use serde_json::{Value, json};
-use swarmr::spec::remote::ClientRole;
-use swarmr::spec::secret::SecretPayload;
-use swarmr::spec::{ClientId, NetworkId, NetworkSpec, NodeId, SecretId, SecretSpec, Timestamp};
-use swarmr::state::Op;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{ClientId, NetworkId, NetworkSpec, NodeId, SecretId, SecretSpec, Timestamp};
+use swarmr_state::Op;
 
 use super::ui_client::{UiClient, text};
 use super::{views, with_web};

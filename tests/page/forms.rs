@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarmr::spec::ServiceSpec;
+use swarmr_spec::ServiceSpec;
 
 use super::files::create;
 use super::ui_client::{UiClient, assert_shows, attribute, form, text};

@@ -1,7 +1,7 @@
 //! Streaming lists of logs and events.
 
 use hyper::Request;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::ui_client::{UiClient, attribute, read_stream_until, text};
 use super::{Recorded, Server, spec};

@@ -21,10 +21,10 @@ pub(crate) mod ui_client;
 mod volumes;
 
 use serde_json::{Value, json};
-use swarmr::spec::TaskId;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_spec::TaskId;
 use swarmr_state::command::RaiseLevel;
 use swarmr_state::objects::level::Release;
+use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::{ClusterVersion, Op};
 
 use crate::api::harness::{Recorded, Server};

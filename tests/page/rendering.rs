@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use hyper::Request;
-use swarmr::spec::{NodeId, ServiceId, ServiceSpec, TaskId, Timestamp};
-use swarmr::state::command::{NewTask, TaskReport};
-use swarmr::state::rare::DefaultBox;
-use swarmr::state::task::{DesiredState, Slot, TaskState};
-use swarmr::state::{Change, Op};
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec, TaskId, Timestamp};
+use swarmr_state::command::{NewTask, TaskReport};
+use swarmr_state::encoding::rare::DefaultBox;
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
+use swarmr_state::{Change, Op};
 
 use super::ui_client::{UiClient, attribute, read_stream_until, text};
 use super::{spec, views, with_web};

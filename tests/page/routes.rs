@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use serde_json::json;
-use swarmr::spec::NodeId;
-use swarmr::state::task::{Slot, TaskState};
 use swarmr_protocol::load::{DiskLoad, NodeLoad, RouteLoad, TaskLoad, Traffic, Usage};
+use swarmr_spec::NodeId;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_state::ClusterVersion;
+use swarmr_state::objects::task::{Slot, TaskState};
 
 use super::ui_client::{UiClient, assert_shows, text};
 use super::{spec, upgrade, upgrade_to};

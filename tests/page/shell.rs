@@ -3,7 +3,7 @@
 use hyper::Request;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 

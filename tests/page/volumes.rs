@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::json;
-use swarmr::spec::NodeId;
+use swarmr_spec::NodeId;
 use swarmr_state::Op;
 use swarmr_state::command::NodeObservation;
 use swarmr_state::objects::volume::{

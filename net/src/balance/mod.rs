@@ -76,20 +76,3 @@ pub use relay::DesiredRelay;
 use ruleset::{Chain, Collection, Ruleset, TABLE};
 pub use tables::Tables;
 pub use udp_targets::UdpTargets;
-
-#[deprecated(note = "use `DesiredBalancing`")]
-pub type BalanceWant = DesiredBalancing;
-
-/// Deprecated name of [`DesiredVip`].
-#[doc(hidden)]
-pub use self::DesiredVip as VipWant;
-
-/// Deprecated name of [`DesiredPort`].
-#[doc(hidden)]
-pub use self::DesiredPort as PublishedWant;
-
-#[deprecated(note = "use `DesiredRelay`")]
-pub type RelayWant = DesiredRelay;
-
-#[deprecated(note = "use `DesiredActivation`")]
-pub type SleepWant = DesiredActivation;

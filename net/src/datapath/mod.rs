@@ -180,11 +180,6 @@ impl DataPath {
         self.awaited_services.clone()
     }
 
-    #[deprecated(note = "use `awaited_services`")]
-    pub fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
-        self.awaited_services()
-    }
-
     /// Stops the task. The kernel's configuration and a separate data plane process keep working.
     pub async fn close(self) -> Result<(), Closed> {
         self.send_request(Request::Close).await
@@ -205,12 +200,3 @@ impl DataPath {
         response.await.map_err(|_| Closed)
     }
 }
-
-#[deprecated(note = "use `DesiredState`")]
-pub type Want = DesiredState;
-
-#[deprecated(note = "use `Stats`")]
-pub type Figures = Stats;
-
-#[deprecated(note = "use `Repair`")]
-pub type Mended = Repair;

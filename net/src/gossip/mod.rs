@@ -56,10 +56,3 @@ pub use state::{Gossip, MemberState, TooManyFacts};
 pub use time::Time;
 pub use timing::Timing;
 pub use wire::DATAGRAM_BYTES;
-
-#[deprecated(note = "use `MemberRings`")]
-pub type Roster = MemberRings;
-
-/// Deprecated name of [`MemberState`].
-#[doc(hidden)]
-pub use self::MemberState as Standing;

@@ -206,11 +206,6 @@ impl Gossip {
         })
     }
 
-    #[deprecated(note = "use `member_state`")]
-    pub fn standing(&self, node: NodeId) -> Option<MemberState> {
-        self.member_state(node)
-    }
-
     /// Returns the facts that a member has announced.
     pub fn facts(&self, node: NodeId) -> impl Iterator<Item = &Fact> {
         let index = self.index(node);

@@ -109,7 +109,3 @@ impl Membership {
         links::read(connection, self.inputs.clone())
     }
 }
-
-/// Deprecated name of [`LocalFacts`].
-#[doc(hidden)]
-pub use self::LocalFacts as Told;

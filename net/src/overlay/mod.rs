@@ -40,24 +40,3 @@ pub use subnet6::{Range, Subnet6, Subnet6Error};
 pub(crate) use sysctl::{filter_bridged_frames, turn_off_ipv6};
 pub use sysctl::{has_ipv6, prepare_ipv6};
 pub(crate) use watch::LinkEvents;
-
-#[deprecated(note = "use `DesiredOverlay`")]
-pub type OverlayWant = DesiredOverlay;
-
-#[deprecated(note = "use `DesiredNetwork`")]
-pub type NetworkWant = DesiredNetwork;
-
-#[deprecated(note = "use `DesiredPeer`")]
-pub type PeerWant = DesiredPeer;
-
-#[deprecated(note = "use `DesiredRemote`")]
-pub type RemoteWant = DesiredRemote;
-
-#[deprecated(note = "use `ObservedOverlay`")]
-pub type Have = ObservedOverlay;
-
-#[deprecated(note = "use `ObservedBridge`")]
-pub type BridgeHave = ObservedBridge;
-
-#[deprecated(note = "use `ObservedTunnel`")]
-pub type TunnelHave = ObservedTunnel;

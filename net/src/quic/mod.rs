@@ -49,9 +49,3 @@ pub use quinn::{RecvStream, SendStream};
 pub use refusal::{Refusal, RefusalCode};
 pub use router::{Access, Router};
 pub use rpc::{CallError, call, serve_calls};
-
-#[deprecated(note = "use `Endpoint`")]
-pub type Door = Endpoint;
-
-#[deprecated(note = "use `EndpointStats`")]
-pub type DoorStats = EndpointStats;

@@ -14,15 +14,3 @@ pub use swarmr_net_core::tls::{
     Stream, TlsClient, TlsClientError, bundle_config, call_outside, outbound_config,
     outbound_config_without_roots, unverified_config,
 };
-
-#[deprecated(note = "use `TlsAcceptor`")]
-pub type Reception = TlsAcceptor;
-
-#[deprecated(note = "use `TlsClient`")]
-pub type Visitor = TlsClient;
-
-#[deprecated(note = "use `TlsClientError`")]
-pub type VisitorError = TlsClientError;
-
-#[deprecated(note = "use `AcceptedClient`")]
-pub type Guest = AcceptedClient;

@@ -44,6 +44,3 @@ pub use kernel::KernelTunnel;
 pub use key::{KeyError, PrivateKey, PublicKey};
 pub use traffic::Traffic;
 pub use userspace::{Tunnel, TunnelError};
-
-#[deprecated(note = "use `DesiredTunnel`")]
-pub type TunnelWant = DesiredTunnel;

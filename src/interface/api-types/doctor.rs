@@ -15,6 +15,3 @@ pub struct NodeReport {
     pub examination: DriftReport,
     pub error: String,
 }
-
-#[deprecated(note = "use `DriftReport`")]
-pub type Examination = DriftReport;

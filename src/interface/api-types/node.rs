@@ -383,9 +383,3 @@ fn manager_status(node: &swarmr_state::Node, consensus: &Consensus) -> ManagerSt
         addr: node.addr.clone(),
     }
 }
-
-#[deprecated(note = "use `NodeExtension`")]
-pub type Beyond = NodeExtension;
-
-#[deprecated(note = "use `DrainingTask`")]
-pub type Leaving = DrainingTask;

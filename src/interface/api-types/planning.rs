@@ -89,9 +89,3 @@ pub struct StillWaiting {
     pub task: String,
     pub reason: String,
 }
-
-#[deprecated(note = "use `DryRun`")]
-pub type Rehearsal = DryRun;
-
-#[deprecated(note = "use `FilterFailure`")]
-pub type Obstacle = FilterFailure;

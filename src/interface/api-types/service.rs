@@ -351,10 +351,3 @@ fn fill_update_config(config: &mut Option<UpdateConfig>) {
     config.monitor = monitor.or(Some(UpdatePolicy::MONITOR));
     config.order.get_or_insert(UpdateOrder::StopFirst);
 }
-
-#[deprecated(note = "use `ServiceCondition`")]
-pub type Standing = ServiceCondition;
-
-/// Deprecated name of [`HoldReason`].
-#[doc(hidden)]
-pub use self::HoldReason as HoldWord;

@@ -340,9 +340,8 @@ mod tests {
             for option in unused {
                 let flag = option.split('=').next().unwrap();
                 assert_eq!(help.contains(flag), starts_daemon, "{name} {flag}");
-                command()
-                    .try_get_matches_from(["swarmr", name, option])
-                    .unwrap();
+                let parsed = command().try_get_matches_from(["swarmr", name, option]);
+                assert_eq!(parsed.is_ok(), starts_daemon, "{name} {flag}");
             }
         }
     }

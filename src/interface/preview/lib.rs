@@ -168,7 +168,3 @@ fn node_name(state: &State, node: NodeId) -> String {
         |node| node.description.hostname.clone(),
     )
 }
-
-/// Deprecated name of [`dry_run`].
-#[doc(hidden)]
-pub use self::dry_run as rehearse;

@@ -339,6 +339,3 @@ fn too_many_open(ui_user: &UiUser, what: &str, limit: usize) -> Response<Body> {
     let body = html! { p { (why) } };
     Layout::of(ui_user, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }
-
-#[deprecated(note = "use `WebUi`")]
-pub type Page = WebUi;

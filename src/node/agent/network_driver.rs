@@ -214,6 +214,3 @@ impl NetworkDriver for FakeNetworkDriver {
         Some(containers.into_iter().map(|it| (it, 0)).collect())
     }
 }
-
-#[deprecated(note = "use `Stats`")]
-pub type Figures = Stats;

@@ -538,6 +538,3 @@ impl RuntimeError {
         matches!(self, Self::Unavailable(_) | Self::Deadline { .. })
     }
 }
-
-#[deprecated(note = "use `DesiredEngineNetwork`")]
-pub type EngineNetworkWant = DesiredEngineNetwork;

@@ -175,26 +175,3 @@ fn finish(mut reconciler: ServiceReconciler<'_>) -> ReconcileResult {
     job::prune(&mut reconciler);
     reconciler.close()
 }
-
-#[deprecated(note = "use `WorkQueue`")]
-pub type Agenda = WorkQueue;
-
-#[deprecated(note = "use `DryRun`")]
-pub type Rehearsal = DryRun;
-
-/// Deprecated name of [`dry_run`].
-#[doc(hidden)]
-pub use self::dry_run as rehearse;
-
-/// Deprecated name of [`FilterFailure`].
-#[doc(hidden)]
-pub use self::FilterFailure as Obstacle;
-
-#[deprecated(note = "use `Suggestion`")]
-pub type Remedy = Suggestion;
-
-#[deprecated(note = "use `ScalingMetrics`")]
-pub type Figures = ScalingMetrics;
-
-#[deprecated(note = "use `AutopilotStatus`")]
-pub type Outlook = AutopilotStatus;

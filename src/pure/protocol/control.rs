@@ -170,14 +170,6 @@ pub enum Found {
     Nobody,
 }
 
-/// Deprecated name of [`ControlRequest`].
-#[doc(hidden)]
-pub use self::ControlRequest as Ask;
-
-/// Deprecated name of [`ControlResponse`].
-#[doc(hidden)]
-pub use self::ControlResponse as Answer;
-
 // The manager and the agent do not depend on each other. These methods are not generic, so the code
 // for operations and their replies is compiled here, once for both.
 

@@ -101,10 +101,6 @@ fn is_reference(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphanumeric()) && text.bytes().all(is_allowed)
 }
 
-/// Deprecated name of [`EngineRequest`].
-#[doc(hidden)]
-pub use self::EngineRequest as Errand;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -42,9 +42,3 @@ pub struct Repair {
     #[serde(flatten)]
     pub drift: Drift,
 }
-
-#[deprecated(note = "use `DriftReport`")]
-pub type Examination = DriftReport;
-
-#[deprecated(note = "use `Repair`")]
-pub type Mended = Repair;

@@ -286,10 +286,6 @@ fn data(fields: &TemplateFields) -> Value {
     .into()
 }
 
-/// Deprecated name of [`Lookup`].
-#[doc(hidden)]
-pub use self::Lookup as Ask;
-
 #[cfg(test)]
 mod tests {
     use super::*;

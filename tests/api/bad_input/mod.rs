@@ -4,7 +4,7 @@
 mod services;
 
 use serde_json::{Value, json};
-use swarmr::api::EngineAddress;
+use swarmr_io::engine_address::EngineAddress;
 
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, TestResponse, service};

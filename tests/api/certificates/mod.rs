@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::json;
-use swarmr::api::Control as _;
+use swarmr_control::daemon::Control as _;
 use swarmr_protocol::load::{NodeLoad, ProxyStatus};
 use swarmr_spec::routing::{LABEL, Routing};
 use swarmr_spec::{Nanos, NodeId};

@@ -4,9 +4,9 @@
 mod compare;
 
 use serde_json::{Value, json};
-use swarmr::api::EngineAddress;
-use swarmr::spec::ServiceId;
-use swarmr::state::task::{DesiredState, Slot, TaskState};
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_spec::ServiceId;
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 
 use self::compare::{assert_same, drop_nulls};
 use super::fake_control::FakeControl;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::{Cluster, REMOTE_NODE};

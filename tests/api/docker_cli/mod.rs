@@ -263,7 +263,10 @@ async fn refusals_reach_the_user() {
 #[tokio::test]
 async fn docker_cli_initializes_and_leaves_a_cluster() {
     for client in clients() {
-        let server = Server::start(FakeControl::outside(), swarmr::api::EngineAddress::Fake);
+        let server = Server::start(
+            FakeControl::outside(),
+            swarmr_io::engine_address::EngineAddress::Fake,
+        );
         let docker = Docker::new(&client, &server);
         let output = docker
             .run(&["swarm", "init", "--advertise-addr", "10.99.0.1"])

@@ -1,6 +1,6 @@
 //! Services and the objects that they use, through the docker CLI.
 
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::time::timeout;
 
 use super::{Docker, clients};

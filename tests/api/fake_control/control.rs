@@ -7,23 +7,20 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use swarmr::api::Control;
-use swarmr::api::control::{
-    Consensus, InitRequest, JoinRequest, Lag, LifecycleError, LocalNodeState, Pipe, ProposeError,
-    RestoreRequest, Unavailable,
-};
-use swarmr::api::wire::doctor::DriftReport;
-use swarmr::api::wire::planning::{DryRun, Explanation};
-use swarmr::api::wire::service::Settled;
-use swarmr::daemon::planning;
-use swarmr::message::image::{HeldImage, ImageHolder};
-use swarmr::message::load::{HistoryQuery, LoadHistory, Loads, Subject};
-use swarmr::message::volume::HeldVolume;
-use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
-use swarmr::state::cluster::Authority;
-use swarmr::state::{Op, Origin, Rejected, Reply, Service, State};
+use swarmr_api_types::doctor::DriftReport;
+use swarmr_api_types::planning::{DryRun, Explanation};
+use swarmr_api_types::service::Settled;
 use swarmr_control::daemon::ImageControl;
+use swarmr_control::daemon::{Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest};
+use swarmr_io::pipe::Pipe;
+use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads, Subject};
+use swarmr_protocol::status::{Consensus, Lag, LocalNodeState, ProposeError, Unavailable};
+use swarmr_protocol::volume::HeldVolume;
+use swarmr_spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
+use swarmr_state::objects::cluster::Authority;
 use swarmr_state::objects::protection::FailoverPlan;
+use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
 
 use super::{FakeControl, WORKER_TOKEN, lock};
@@ -64,7 +61,7 @@ impl Control for FakeControl {
     }
 
     async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
-        let digest = swarmr::spec::image::digest(reference);
+        let digest = swarmr_spec::image::digest(reference);
         let mut holders = lock(&self.holders).clone();
         holders
             .retain(|(tag, holder)| digest.map_or(tag == reference, |it| holder.is_known_as(it)));
@@ -306,15 +303,15 @@ impl Control for FakeControl {
     }
 
     fn explain(&self, state: &State, service: &Service) -> Explanation {
-        planning::explain(state, service, self.now())
+        swarmr_preview::explain(state, service, self.now())
     }
 
     fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
-        swarmr::plan::current_tasks(state, service.id, self.now())
+        swarmr_plan::current_tasks(state, service.id, self.now())
     }
 
     fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
-        planning::settled(state, service, self.now())
+        swarmr_preview::settled(state, service, self.now())
     }
 
     fn rehearse(
@@ -323,7 +320,7 @@ impl Control for FakeControl {
         op: Op,
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected> {
-        planning::dry_run(state, op, service, self.now())
+        swarmr_preview::dry_run(state, op, service, self.now())
     }
 
     fn consensus(&self) -> Consensus {

@@ -6,24 +6,25 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use swarmr::api::control::{Consensus, LocalNodeState};
-use swarmr::api::{Control as _, EngineProxy};
-use swarmr::message::image::{HeldImage, ImageHolder};
-use swarmr::message::load::NodeLoad;
-use swarmr::message::volume::HeldVolume;
-use swarmr::spec::service::Labels;
-use swarmr::spec::{
+use swarmr_control::daemon::Control as _;
+use swarmr_docker_api::EngineProxy;
+use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_protocol::load::NodeLoad;
+use swarmr_protocol::status::{Consensus, LocalNodeState};
+use swarmr_protocol::volume::HeldVolume;
+use swarmr_spec::service::Labels;
+use swarmr_spec::{
     Availability, ClusterId, ClusterSpec, NetworkId, NodeId, Role, ServiceId, TaskId,
 };
-use swarmr::state::cluster::{Authority, JoinTokens};
-use swarmr::state::command::{
+use swarmr_state::command::{
     AddNode, Change, InitCluster, NewTask, NodeObservation, RaiseLevel, TaskReport,
 };
-use swarmr::state::node::{NodeDescription, NodeState};
-use swarmr::state::rare::DefaultBox;
-use swarmr::state::task::{ContainerStatus, DesiredState, Slot, TaskState};
-use swarmr::state::{ClusterVersion, Command, Op, Origin, Reply, State};
+use swarmr_state::encoding::rare::DefaultBox;
+use swarmr_state::objects::cluster::{Authority, JoinTokens};
+use swarmr_state::objects::node::{NodeDescription, NodeState};
 use swarmr_state::objects::rotation::{NextRoot, RootChange};
+use swarmr_state::objects::task::{ContainerStatus, DesiredState, Slot, TaskState};
+use swarmr_state::{ClusterVersion, Command, Op, Origin, Reply, State};
 use tokio::sync::watch;
 
 pub(crate) const WORKER_TOKEN: &str =

@@ -9,12 +9,12 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
-use swarmr::api::client::{Client, ClientError, Identity};
-use swarmr::spec::remote::{ClusterExtension, RemoteApi};
-use swarmr::spec::{ClusterSpec, TaskId};
-use swarmr::state::cluster::Authority;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_client::{Client, ClientError, Identity};
 use swarmr_net::identity::{Ca, NodeKey, Role};
+use swarmr_spec::remote::{ClusterExtension, RemoteApi};
+use swarmr_spec::{ClusterSpec, TaskId};
+use swarmr_state::objects::cluster::Authority;
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -1,12 +1,12 @@
 //! The containers that a client of one namespace reaches, on this node and on another.
 
 use serde_json::{Value, json};
-use swarmr::api::EngineProxy;
-use swarmr::api::client::Client;
-use swarmr::spec::container::{LABEL_SANDBOX, LABEL_SECRET_ENV};
-use swarmr::spec::{NodeId, TaskId};
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_client::Client;
+use swarmr_docker_api::EngineProxy;
 use swarmr_protocol::volume::HeldVolume;
+use swarmr_spec::container::{LABEL_SANDBOX, LABEL_SECRET_ENV};
+use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

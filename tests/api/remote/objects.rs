@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
-use swarmr::state::Op;
-use swarmr::state::command::ServiceChange;
+use swarmr_state::Op;
+use swarmr_state::command::ServiceChange;
 
 use super::RemoteManager;
 use super::roles::{OK, http_request};

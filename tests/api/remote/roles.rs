@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use swarmr::access;
-use swarmr::api::EngineProxy;
-use swarmr::api::client::Client;
-use swarmr::spec::NodeId;
-use swarmr::spec::remote::ClientRole;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr_api_types::route::endpoint::rules;
+use swarmr_client::Client;
+use swarmr_docker_api::EngineProxy;
+use swarmr_spec::NodeId;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -263,7 +263,7 @@ async fn every_request_requires_the_role_in_the_table() {
     let remote = RemoteManager::start().await;
     for role in [ClientRole::Viewer, ClientRole::Operator] {
         let client = remote.client(&role.to_string()).await;
-        for (method, path, required_role, _) in access::rules().filter(|rule| rule.2 > role) {
+        for (method, path, required_role, _) in rules().filter(|rule| rule.2 > role) {
             let path = path.replace("{..}", "a/b").replace("{}", "a");
             let (status, message) = match *method {
                 "HEAD" => refused(client.head(&path).await),

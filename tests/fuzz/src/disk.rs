@@ -4,10 +4,11 @@ use std::fs;
 use std::sync::LazyLock;
 
 use golden::known;
-use swarmr::backup::{Backup, BackupKey};
-use swarmr::fuzzing::{self, again};
-use swarmr::state::assignment::{Assignment, AssignmentDelta};
-use swarmr::state::{State, audit};
+use swarmr_state::State;
+use swarmr_state::assignment::{Assignment, AssignmentDelta};
+use swarmr_state::audit::file as audit;
+use swarmr_state::backup::{Backup, BackupKey};
+use swarmr_state::encoding::round_trip::again;
 
 use crate::{Target, target};
 
@@ -25,14 +26,18 @@ pub(crate) const TARGETS: &[Target] = &[
     target("assignment-delta", again::<AssignmentDelta>, || {
         known("states", "delta")
     }),
-    target("kept-tasks", fuzzing::kept_tasks, || {
+    target("kept-tasks", swarmr_agent::fuzzing::kept_tasks, || {
         known("agent", "tasks")
     }),
-    target("tunnel-keys", fuzzing::tunnel_keys, || {
+    target("tunnel-keys", swarmr_agent::fuzzing::tunnel_keys, || {
         known("agent", "tunnel")
     }),
-    target("node-keys", fuzzing::node_keys, || known("keys", "")),
-    target("settings", fuzzing::settings, || known("settings", "")),
+    target("node-keys", swarmr_daemon::fuzzing::node_keys, || {
+        known("keys", "")
+    }),
+    target("settings", swarmr_daemon::fuzzing::settings, || {
+        known("settings", "")
+    }),
     target("backup", backup, || known("backups", "")),
     target("audit-trail", audit_trail, || vec![trail().into_bytes()]),
 ];

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use golden::known;
-use swarmr::fuzzing::{self, again};
-use swarmr::message::join::{
-    AdmitReply, AdmitRequest, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
-};
-use swarmr::message::session::{ToAgent, ToManager};
-use swarmr::message::{control, image};
-use swarmr::state::{Command, Op};
 use swarmr_net::gossip::{DATAGRAM_BYTES, Gossip, MemberRings, NodeId, Output, Time, Timing};
 use swarmr_net::identity::requested_key;
+use swarmr_protocol::join::{
+    AdmitReply, AdmitRequest, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
+};
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::{control, image};
+use swarmr_state::encoding::round_trip::again;
+use swarmr_state::{Command, Op};
 
 use crate::{Target, target, texts};
 
@@ -34,7 +34,7 @@ pub(crate) const TARGETS: &[Target] = &[
     target("session-to-agent", again::<ToAgent>, || {
         known("sessions", "ToAgent-")
     }),
-    target("grpc-health", fuzzing::grpc_health, || {
+    target("grpc-health", swarmr_agent::fuzzing::grpc_health, || {
         vec![vec![0, 0, 0, 0, 2, 8, 1]]
     }),
     target("join-request", join_request, || {
@@ -97,17 +97,25 @@ pub(crate) const TARGETS: &[Target] = &[
         swarmr_net::fuzzing::data_plane_answer,
         || without_lengths(&["answer-"]),
     ),
-    target("build-request", fuzzing::build_request, || {
-        texts(&[
-            r#"{"Name":"hub:5000/web:2","Platform":"linux/arm/v7","Args":{"A":"1"},"Secrets":{"a":"Yg=="}}"#,
-        ])
-    }),
-    target("build-progress", fuzzing::build_progress, || {
-        texts(&["\n\x0e\n\x01a\x1a\x01b*\x02\x08\x012\x02\x08\x03\x1a\x07\n\x01a\"\x02c\n"])
-    }),
-    target("request-line", fuzzing::request_line, || {
-        texts(&["/v1.41/services/web%2F1?all=1&filters=%7B%22name%22%3A%5B%22a+b%22%5D%7D"])
-    }),
+    target(
+        "build-request",
+        swarmr_docker_api::fuzzing::build_request,
+        || {
+            texts(&[
+                r#"{"Name":"hub:5000/web:2","Platform":"linux/arm/v7","Args":{"A":"1"},"Secrets":{"a":"Yg=="}}"#,
+            ])
+        },
+    ),
+    target(
+        "build-progress",
+        swarmr_docker_api::fuzzing::build_progress,
+        || texts(&["\n\x0e\n\x01a\x1a\x01b*\x02\x08\x012\x02\x08\x03\x1a\x07\n\x01a\"\x02c\n"]),
+    ),
+    target(
+        "request-line",
+        swarmr_docker_api::fuzzing::request_line,
+        || texts(&["/v1.41/services/web%2F1?all=1&filters=%7B%22name%22%3A%5B%22a+b%22%5D%7D"]),
+    ),
     target(
         "firewall-rules",
         swarmr_net::fuzzing::firewall_rules,
@@ -161,14 +169,14 @@ pub(crate) const TARGETS: &[Target] = &[
     target("route-passwords", swarmr_proxy::fuzzing::passwords, || {
         texts(&[&format!("# users\nann:$2y$05${}\n", "a".repeat(53))])
     }),
-    target("filters", fuzzing::filters, || {
+    target("filters", swarmr_docker_api::fuzzing::filters, || {
         texts(&[
             r#"{"name":["web"],"label":{"a=b":true}}"#,
             r#"{"up-to-date":[true,1]}"#,
         ])
     }),
-    target("body", fuzzing::body, bodies),
-    target("log", fuzzing::log, || {
+    target("body", swarmr_docker_api::fuzzing::body, bodies),
+    target("log", swarmr_docker_api::fuzzing::log, || {
         let line = "2026-11-23T00:00:00.000000001Z hello\n";
         let framed = [
             &[0, 1, 0, 0, 0, 0, 0, 0, line.len() as u8][..],
@@ -176,7 +184,7 @@ pub(crate) const TARGETS: &[Target] = &[
         ];
         vec![framed.concat(), [&b"\x01"[..], line.as_bytes()].concat()]
     }),
-    target("streams", fuzzing::streams, || {
+    target("streams", swarmr_cli::fuzzing::streams, || {
         vec![b"\x01\0\0\0\0\0\0\x02ok\x02\0\0\0\0\0\0\x03bad".to_vec()]
     }),
     target(
@@ -189,15 +197,23 @@ pub(crate) const TARGETS: &[Target] = &[
         swarmr_volume::fuzzing::message,
         swarmr_volume::fuzzing::messages,
     ),
-    target("image-archive", fuzzing::image_archive, archives),
-    target("image-description", fuzzing::image_description, || {
-        let digest = "ab".repeat(32);
-        texts(&[
-            r#"[{"Config":"blobs/sha256/ab","RepoTags":["a:1"],"Layers":["blobs/sha256/cd"]}]"#,
-            &format!(r#"{{"rootfs":{{"type":"layers","diff_ids":["sha256:{digest}"]}}}}"#),
-            &format!(r#"{{"manifests":[{{"digest":"sha256:{digest}","size":7}}]}}"#),
-        ])
-    }),
+    target(
+        "image-archive",
+        swarmr_agent::fuzzing::image_archive,
+        archives,
+    ),
+    target(
+        "image-description",
+        swarmr_agent::fuzzing::image_description,
+        || {
+            let digest = "ab".repeat(32);
+            texts(&[
+                r#"[{"Config":"blobs/sha256/ab","RepoTags":["a:1"],"Layers":["blobs/sha256/cd"]}]"#,
+                &format!(r#"{{"rootfs":{{"type":"layers","diff_ids":["sha256:{digest}"]}}}}"#),
+                &format!(r#"{{"manifests":[{{"digest":"sha256:{digest}","size":7}}]}}"#),
+            ])
+        },
+    ),
 ];
 
 /// Returns requests that append entries, send a snapshot chunk and query the read index.

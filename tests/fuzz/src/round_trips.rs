@@ -4,15 +4,15 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use swarmr::spec::extension::{
+use swarmr_spec::extension::{
     Amount, ConfigDirectory, EnvSource, Hook, NamedPort, Probe, ScratchMount, SlotVolume,
     TaskContainer, ValueRef,
 };
-use swarmr::spec::namespace::Quota;
-use swarmr::spec::network_policy::PolicyRule;
-use swarmr::spec::protection::{BackupPolicy, Location, ReplicationPolicy, Setting};
-use swarmr::spec::selector::{LabelSelector, SelectorPort};
-use swarmr::spec::taint::{Taint, Toleration};
+use swarmr_spec::namespace::Quota;
+use swarmr_spec::network_policy::PolicyRule;
+use swarmr_spec::protection::{BackupPolicy, Location, ReplicationPolicy, Setting};
+use swarmr_spec::selector::{LabelSelector, SelectorPort};
+use swarmr_spec::taint::{Taint, Toleration};
 
 use crate::{Target, target, texts};
 

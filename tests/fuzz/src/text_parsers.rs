@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use swarmr::backup::BackupKey;
-use swarmr::fuzzing;
-use swarmr::spec::parse::{self, ParseError};
-use swarmr::spec::routing::{HttpRoute, parse_address};
-use swarmr::spec::schedule::Clock;
-use swarmr::spec::template::{TemplateFields, check_file, expand};
-use swarmr::spec::{Constraint, Timestamp, UnlockKey, image};
-use swarmr::stack::{self, Content, Files, Folder, Outcome, Request, Variables};
+use swarmr_compose::{Content, Files, Folder, Outcome, Request, Variables};
 use swarmr_net::identity::Token;
+use swarmr_spec::parse::{self, ParseError};
+use swarmr_spec::routing::{HttpRoute, parse_address};
+use swarmr_spec::schedule::Clock;
+use swarmr_spec::template::{TemplateFields, check_file, expand};
+use swarmr_spec::{Constraint, Timestamp, UnlockKey, image};
+use swarmr_state::backup::BackupKey;
 
 use crate::{Target, target, texts};
 
@@ -77,14 +76,18 @@ pub(crate) const TARGETS: &[Target] = &[
             "{{index .Service.Labels \"tier\"}}{{.Node.Hostname}}",
         ])
     }),
-    target("output-template", fuzzing::output_template, || {
-        texts(&[
-            "{{range $i, $p := .Ports}}{{$i}}={{$p.P}};{{else}}none{{end}}",
-            "{{if and .Up (gt .N 2)}}{{printf \"%-5s|%05d\" .Name .N}}{{else if .None}}{{end}}",
-            "{{pad (index .Labels \"a\") 1 2 | upper | json}}",
-        ])
-    }),
-    target("run-option", fuzzing::run_option, || {
+    target(
+        "output-template",
+        swarmr_cli::fuzzing::output_template,
+        || {
+            texts(&[
+                "{{range $i, $p := .Ports}}{{$i}}={{$p.P}};{{else}}none{{end}}",
+                "{{if and .Up (gt .N 2)}}{{printf \"%-5s|%05d\" .Name .N}}{{else if .None}}{{end}}",
+                "{{pad (index .Labels \"a\") 1 2 | upper | json}}",
+            ])
+        },
+    ),
+    target("run-option", swarmr_cli::fuzzing::run_option, || {
         texts(&[
             "./site:/www:ro,rshared",
             "data:/data:nocopy",
@@ -93,13 +96,13 @@ pub(crate) const TARGETS: &[Target] = &[
             "id=token,type=env,src=TOKEN",
         ])
     }),
-    target("dockerignore", fuzzing::dockerignore, || {
+    target("dockerignore", swarmr_cli::fuzzing::dockerignore, || {
         texts(&["app/é.py\n# c\n**/*.py?\n!/app/../[^a-c\\]]/**\n**.é\n"])
     }),
-    target("ssh-address", fuzzing::ssh_address, || {
+    target("ssh-address", swarmr_cli::fuzzing::ssh_address, || {
         texts(&["ssh://prod", "ssh://me@corp@[fd00::1]:2222/run/a.sock"])
     }),
-    target("host-setup", fuzzing::host_setup, || {
+    target("host-setup", swarmr_cli::fuzzing::host_setup, || {
         texts(&[
             "swarmr-shell 0 root 192.0.2.9 5000 192.0.2.1 22",
             "machine x86_64\ngroup swarmr:x:9:a,b\naddress 2: eth0 inet 192.0.2.1/24\n",
@@ -181,19 +184,19 @@ fn compose(bytes: &[u8]) -> Option<()> {
         expands: true,
     };
     // Any other referenced file is missing, and each round may request more.
-    let mut outcome = stack::convert(&request, &files);
+    let mut outcome = swarmr_compose::convert(&request, &files);
     while let Outcome::Wants(paths) = outcome {
         files.extend(paths.into_iter().map(|path| (path, Content::Missing)));
-        outcome = stack::convert(&request, &files);
+        outcome = swarmr_compose::convert(&request, &files);
     }
     let Outcome::Made(converted, _) = outcome else {
         return None;
     };
-    let suggested = stack::traefik::equivalent_routes(&converted);
+    let suggested = swarmr_compose::traefik::equivalent_routes(&converted);
     assert!(suggested.iter().all(|line| !line.contains('\n')));
-    if let Outcome::Made(text, _) = stack::compose(&request, &files) {
+    if let Outcome::Made(text, _) = swarmr_compose::compose(&request, &files) {
         files.insert(FILES[0].to_owned(), Content::Bytes(text.into_bytes()));
-        let again = stack::compose(&request, &files);
+        let again = swarmr_compose::compose(&request, &files);
         assert!(!matches!(again, Outcome::Refused(_)), "{again:?}");
     }
     Some(())

@@ -15,7 +15,7 @@
 //! engine. [`Machines`] is a heavier one: virtual machines with their own kernels.
 //!
 //! The crate is used by the integration tests of `swarmr`, by `scripts/demo` and by the benchmarks
-//! (`scripts/bench-*`). Everything here blocks and must not be called from async code. It uses
+//! (`scripts/bench`). Everything here blocks and must not be called from async code. It uses
 //! swarmr only through its command line and its socket.
 
 mod apps;

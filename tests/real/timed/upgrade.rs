@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use swarmr::state::ClusterVersion;
+use swarmr_state::ClusterVersion;
 use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
 use crate::cluster::upgrade::{ORDERS, current_binary, previous_binary, stored_level};

@@ -136,19 +136,9 @@ impl Holds {
         self.relays.activator.set_scaled_to_zero(&desired.asleep);
     }
 
-    #[deprecated(note = "use `set_activation`")]
-    pub fn sleep(&mut self, desired: &DesiredActivation) {
-        self.set_activation(desired);
-    }
-
     /// Returns the scaled-to-zero services that have a waiting connection.
     pub fn awaited_services(&self) -> BTreeSet<Ipv4Addr> {
         self.relays.activator.awaited_services()
-    }
-
-    #[deprecated(note = "use `awaited_services`")]
-    pub fn called(&self) -> BTreeSet<Ipv4Addr> {
-        self.awaited_services()
     }
 
     /// The ports that are held.

@@ -11,10 +11,3 @@ mod table;
 pub use rank::{Certified, Known, KnownRole, Rank};
 pub use report_validation::{own_address, own_description, own_reports};
 pub use table::{NotPermitted, ObjectScope, Request, Rule, TABLE, least};
-
-#[deprecated(note = "use `KnownRole`")]
-pub type Told = KnownRole;
-
-/// Deprecated name of [`ObjectScope`].
-#[doc(hidden)]
-pub use self::ObjectScope as Whose;

@@ -18,10 +18,3 @@ mod swarm;
 pub use moving::{Move, chosen, constrained_to, is_parked, moves, parked, unparked};
 pub use plan::{ImportAction, ImportOptions, Item, Kind, Note, Plan, plan};
 pub use swarm::{Swarm, Task};
-
-#[deprecated(note = "use `ImportOptions`")]
-pub type Wishes = ImportOptions;
-
-/// Deprecated name of [`ImportAction`].
-#[doc(hidden)]
-pub use self::ImportAction as Fate;

@@ -185,11 +185,3 @@ pub struct HeldImage {
     pub bytes: u64,
     pub created_at: Timestamp,
 }
-
-/// Deprecated name of [`ImageRequest`].
-#[doc(hidden)]
-pub use self::ImageRequest as Ask;
-
-/// Deprecated name of [`ImageResponse`].
-#[doc(hidden)]
-pub use self::ImageResponse as Answer;

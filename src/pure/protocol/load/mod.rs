@@ -324,9 +324,6 @@ impl Loads {
     }
 }
 
-#[deprecated(note = "use `HistoryQuery`")]
-pub type HistoryWant = HistoryQuery;
-
 #[cfg(test)]
 mod tests {
     use super::*;

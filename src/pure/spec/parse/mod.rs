@@ -136,9 +136,6 @@ pub fn truth(what: &'static str, text: &str) -> Result<bool, ParseError> {
     }
 }
 
-#[deprecated(note = "use `PortRequest`")]
-pub type PortAsked = PortRequest;
-
 #[cfg(test)]
 mod tests {
     use super::*;

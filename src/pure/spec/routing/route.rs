@@ -205,18 +205,6 @@ impl HttpRoute {
             || self.backend_tls.is_some()
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `has_extended_options`")]
-    pub fn has_fourth_level_options(&self) -> bool {
-        self.has_extended_options()
-    }
-
-    /// Kept for callers of earlier releases. `Op::needs` decides the level.
-    #[doc(hidden)]
-    pub fn needs_fourth_level(&self) -> bool {
-        self.has_extended_options() || self.uses_dns_challenge()
-    }
-
     /// Returns the name for the TLS handshake with a task. It is `None` only for a route without
     /// backend TLS, or one that does not verify and whose host is not a DNS name.
     pub fn backend_name(&self) -> Option<String> {

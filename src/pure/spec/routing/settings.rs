@@ -138,12 +138,6 @@ impl Routing {
         self.acme_dns.as_ref()?.secret.as_deref()
     }
 
-    /// Kept for callers of earlier releases. `Op::needs` decides the level.
-    #[doc(hidden)]
-    pub fn needs_fourth_level(&self) -> bool {
-        !self.proxy_protocol_from.is_empty() || self.acme_dns.is_some()
-    }
-
     /// Returns the URL at which clients reach a route, without a trailing slash.
     pub fn url(&self, route: &HttpRoute) -> String {
         let (scheme, port, default_port) = if route.redirects() {

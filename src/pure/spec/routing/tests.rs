@@ -85,15 +85,17 @@ fn options_of_level_4_have_a_text_and_a_json_form() {
         assert_eq!(route.to_string(), text);
         let packed = rmp_serde::to_vec_named(&route).unwrap();
         assert_eq!(rmp_serde::from_slice::<HttpRoute>(&packed).unwrap(), route);
-        assert!(route.needs_fourth_level());
+        assert!(route.has_extended_options());
     }
     let header = route(forwarding).hsts.unwrap().header_value();
     assert_eq!(header, "max-age=3600; includeSubDomains; preload");
     assert_eq!(Hsts::default().header_value(), "max-age=31536000");
     assert_eq!(route(forwarding).secrets().collect::<Vec<_>>(), ["root"]);
-    assert!(!route(FULL).needs_fourth_level());
+    assert!(!route(FULL).has_extended_options());
+    assert!(!route(FULL).uses_dns_challenge());
     assert!(route("*.a.com=80").uses_dns_challenge());
-    assert!(!route("*.a.test=80").needs_fourth_level());
+    assert!(!route("*.a.test=80").has_extended_options());
+    assert!(!route("*.a.test=80").uses_dns_challenge());
 }
 
 #[test]

@@ -458,7 +458,3 @@ fn own_tunnel(node: &Node) -> AssignedTunnel {
         peers: Vec::new(),
     }
 }
-
-/// Deprecated name of [`DesiredPhase`].
-#[doc(hidden)]
-pub use self::DesiredPhase as Want;

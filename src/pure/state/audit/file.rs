@@ -123,6 +123,3 @@ fn missing(first: u64, last: u64) -> String {
         format!("records {first} to {last} are missing")
     }
 }
-
-#[deprecated(note = "use `Verification`")]
-pub type Examination = Verification;

@@ -218,6 +218,3 @@ impl Entry {
         }
     }
 }
-
-#[deprecated(note = "use `AuditLog`")]
-pub type Trail = AuditLog;

@@ -582,7 +582,3 @@ pub enum Reply {
     },
     Rejected(Rejected),
 }
-
-/// Deprecated name of [`ServiceAction`].
-#[doc(hidden)]
-pub use self::ServiceAction as Steer;

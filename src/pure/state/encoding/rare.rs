@@ -85,14 +85,6 @@ impl<'de, T: SharedDefault + Deserialize<'de>> Deserialize<'de> for DefaultBox<T
     }
 }
 
-/// Deprecated name of [`DefaultBox`].
-#[doc(hidden)]
-pub use self::DefaultBox as Rare;
-
-/// Deprecated name of [`SharedDefault`].
-#[doc(hidden)]
-pub use self::SharedDefault as Usual;
-
 #[cfg(test)]
 mod tests {
     use swarmr_spec::Timestamp;

@@ -85,11 +85,6 @@ impl Cluster {
         removed.filter(move |id| !awaits_notification(*id))
     }
 
-    #[deprecated(note = "use `rejected_nodes`")]
-    pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
-        self.rejected_nodes()
-    }
-
     /// Returns the root certificates that a client must trust, in PEM. During a rotation, there are two.
     pub(crate) fn trusted_roots(&self) -> String {
         let next = self.rotation.iter().map(|it| &it.next.authority);

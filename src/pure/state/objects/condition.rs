@@ -235,9 +235,6 @@ impl fmt::Display for Shortage {
     }
 }
 
-#[deprecated(note = "use `DiskSpace`")]
-pub type Room = DiskSpace;
-
 #[cfg(test)]
 mod tests {
     use super::*;

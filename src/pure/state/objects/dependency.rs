@@ -114,7 +114,3 @@ impl State {
         }
     }
 }
-
-/// Deprecated name of [`DependencyState`].
-#[doc(hidden)]
-pub use self::DependencyState as Standing;

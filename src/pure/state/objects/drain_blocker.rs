@@ -64,7 +64,3 @@ impl fmt::Display for DrainBlocker {
         }
     }
 }
-
-/// Deprecated name of [`DrainBlocker`].
-#[doc(hidden)]
-pub use self::DrainBlocker as Stay;

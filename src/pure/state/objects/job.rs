@@ -179,11 +179,6 @@ impl Job {
         self.run(self.iteration).filter(|run| run.standing)
     }
 
-    #[deprecated(note = "use `reopenable_run`")]
-    pub fn standing_run(&self) -> Option<&Run> {
-        self.reopenable_run()
-    }
-
     /// Starts a run and returns its number.
     pub fn start(
         &mut self,
@@ -252,11 +247,6 @@ impl Job {
                 run.standing = false;
             }
         }
-    }
-
-    #[deprecated(note = "use `prevent_reopening`")]
-    pub fn close_standing_runs(&mut self) {
-        self.prevent_reopening();
     }
 
     /// Records skipped times. They are merged with the previous record if it has the same reason.

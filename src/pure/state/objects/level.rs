@@ -106,7 +106,3 @@ impl NodeDescription {
         self.level().supports(feature)
     }
 }
-
-/// Deprecated name of [`ClusterVersion`].
-#[doc(hidden)]
-pub use self::ClusterVersion as Level;

@@ -26,10 +26,3 @@ pub type RegistryAuths = BTreeMap<String, SecretPayload>;
 pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
     spec.images().map(image::registry).collect()
 }
-
-#[deprecated(note = "use `RegistryAuth`")]
-pub type Login = RegistryAuth;
-
-/// Deprecated name of [`RegistryAuths`].
-#[doc(hidden)]
-pub use self::RegistryAuths as Logins;

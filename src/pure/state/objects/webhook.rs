@@ -90,6 +90,3 @@ impl fmt::Debug for WebhookSpec {
             .finish_non_exhaustive()
     }
 }
-
-#[deprecated(note = "use `WebhookSpec`")]
-pub type WebhookWant = WebhookSpec;

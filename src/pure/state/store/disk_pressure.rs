@@ -164,7 +164,3 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
         }
     }
 }
-
-/// Deprecated name of [`DiskPressure`].
-#[doc(hidden)]
-pub use self::DiskPressure as NoRoom;

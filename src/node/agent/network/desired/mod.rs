@@ -435,7 +435,3 @@ fn callers(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<String>> {
 
 #[cfg(test)]
 pub(crate) mod tests;
-
-/// Deprecated name of [`desired_state`].
-#[doc(hidden)]
-pub use self::desired_state as wants;

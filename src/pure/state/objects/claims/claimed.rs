@@ -88,11 +88,6 @@ impl ClaimedResources {
                 .contains_key(&(device.kind.clone(), device.id.clone()))
     }
 
-    #[deprecated(note = "use `is_available`")]
-    pub fn leaves(&self, device: &Device) -> bool {
-        self.is_available(device)
-    }
-
     /// Returns whether `claims` include a resource that the node no longer has or that is
     /// overcommitted.
     pub fn exceeds(&self, claims: &Claims, node: &NodeDescription) -> bool {

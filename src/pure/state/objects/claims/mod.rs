@@ -36,10 +36,3 @@ impl Claims {
         self.generic.is_empty() && self.devices.is_empty()
     }
 }
-
-#[deprecated(note = "use `ClaimedResources`")]
-pub type Taken = ClaimedResources;
-
-/// Deprecated name of [`ResourceRequest`].
-#[doc(hidden)]
-pub use self::ResourceRequest as Ask;
