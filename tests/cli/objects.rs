@@ -95,7 +95,7 @@ fn a_namespace_is_created_changed_and_removed() {
     assert_eq!(sent["SharedNetworks"], json!(["edge"]));
 
     daemon.output(
-        "namespace update team --quota tasks=none,secrets=2 --weight none --label b=2 --label-rm a",
+        "namespace update team --quota tasks=none,secrets=2 --weight none --label-add b=2 --label-rm a",
     );
     let sent = daemon.sent("POST /swarmr/v1/namespaces/team/update?version=7");
     assert_eq!(sent["Quota"], json!({"Services": 4, "Secrets": 2}));

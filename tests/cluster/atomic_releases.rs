@@ -22,7 +22,7 @@ fn stack(node: &LocalNode, words: &str, file: &Value) -> Result<Output> {
 }
 
 fn deploy(node: &LocalNode, file: &Value) -> Result<Output> {
-    stack(node, "deploy --prune --timeout 60s", file)
+    stack(node, "deploy --prune --wait-timeout 60s", file)
 }
 
 /// A service that is monitored only briefly, and rolls back on failure.
@@ -279,7 +279,7 @@ fn only_a_flag_or_its_own_deadline_stops_a_migration() -> Result<()> {
             Ok(())
         };
         let next = form(application("once", "web", 3));
-        assert_waits(stack(node, "deploy --timeout 1s", &next)?)?;
+        assert_waits(stack(node, "deploy --wait-timeout 1s", &next)?)?;
         run(node, &format!("node update --availability drain {host}"));
         eventually("the drain names its reason", WAIT_LIMIT, || {
             ensure!(
@@ -288,9 +288,9 @@ fn only_a_flag_or_its_own_deadline_stops_a_migration() -> Result<()> {
             );
             Ok(())
         })?;
-        assert_waits(stack(node, "deploy --supersede --timeout 1s", &next)?)?;
-        assert_waits(node.swarmr(&["stack", "rollback", "--timeout", "1s", "shop"])?)?;
-        stack(node, "deploy --stop-migrations --timeout 60s", &next)?.ok()?;
+        assert_waits(stack(node, "deploy --supersede --wait-timeout 1s", &next)?)?;
+        assert_waits(node.swarmr(&["stack", "rollback", "--wait-timeout", "1s", "shop"])?)?;
+        stack(node, "deploy --stop-migrations --wait-timeout 60s", &next)?.ok()?;
         assert_runs(node, 3)?;
 
         let mut limited = form(application("endless", "web", 4));
@@ -587,7 +587,7 @@ fn crashes_after_the_monitor_time_keep_a_release_from_succeeding() -> Result<()>
     file["services"]["worker"] = quick("fleeting:1");
     file["services"]["worker"]["deploy"]["restart_policy"] = json!({"delay": "100ms"});
     file["services"]["worker"]["deploy"]["update_config"]["monitor"] = json!("2s");
-    let output = stack(&local[0], "deploy --timeout 15s", &file)?;
+    let output = stack(&local[0], "deploy --wait-timeout 15s", &file)?;
     assert!(
         !output.succeeded() && output.stderr.contains("shop_worker"),
         "{output}"
@@ -631,7 +631,7 @@ fn deploying_again_does_not_pass_between_two_crashes() -> Result<()> {
         ensure!(tasks(&node.api(), "shop_worker")?.len() > 2);
         Ok(())
     })?;
-    let again = stack(node, "deploy --timeout 10s", &file)?;
+    let again = stack(node, "deploy --wait-timeout 10s", &file)?;
     assert!(
         !again.succeeded() && again.stderr.contains("shop_worker"),
         "{again}"
@@ -784,7 +784,7 @@ fn a_renamed_authentication_service_must_listen() -> Result<()> {
     deploy(node, &file("old", "login:1"))?.ok()?;
     let output = stack(
         node,
-        "deploy --prune --timeout 4s",
+        "deploy --prune --wait-timeout 4s",
         &file("new", "closed:1"),
     )?;
     assert!(

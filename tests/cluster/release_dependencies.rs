@@ -77,7 +77,7 @@ fn a_service_that_was_broken_before_does_not_undo_a_release() -> Result<()> {
     deploy(node, "-q", &file("web:1"))?.ok()?;
     break_database(node)?;
     for web in ["web:2", "broken:3"] {
-        let output = deploy(node, "--rollback --timeout 15s", &file(web))?;
+        let output = deploy(node, "--rollback --wait-timeout 15s", &file(web))?;
         assert!(!output.succeeded(), "{output}");
         assert_eq!(web_images(node)?, ["web:2"], "{output}");
     }

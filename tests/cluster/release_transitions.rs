@@ -157,7 +157,7 @@ fn an_update_waits_for_the_service_that_takes_over_its_route() -> Result<()> {
         if exists {
             before["front"] = service("front:1", None);
         }
-        deploy(node, "--timeout 60s", &before)?;
+        deploy(node, "--wait-timeout 60s", &before)?;
         let mut front = routed("listens-after-3:1", &["shop.test=80"]);
         front["depends_on"] = depends_on;
         let after = json!({"app": service("app:2", None), "front": front});
@@ -182,7 +182,7 @@ fn updates_that_swap_routes_do_not_wait_for_each_other() -> Result<()> {
     let node = &local[0];
     let before =
         json!({"a": routed("a:1", &["one.test=80"]), "b": routed("b:1", &["two.test=80"])});
-    deploy(node, "--timeout 60s", &before)?;
+    deploy(node, "--wait-timeout 60s", &before)?;
     let after = json!({"a": routed("a:2", &["two.test=80"]), "b": routed("b:2", &["one.test=80"])});
-    deploy(node, "--timeout 25s", &after)
+    deploy(node, "--wait-timeout 25s", &after)
 }

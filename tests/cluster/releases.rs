@@ -27,7 +27,7 @@ fn deploy(node: &LocalNode, services: &Value) -> Result<Output> {
         "--prune",
         "--resolve-image",
         "never",
-        "--timeout",
+        "--wait-timeout",
         "60s",
         "-c",
         &file,

@@ -161,9 +161,9 @@ fn a_pruned_service_keeps_its_route_until_a_successor_serves() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("compose.yml");
     for (name, image, flags, serving) in [
-        ("a", "web:1", "--timeout 60s", "a"),
+        ("a", "web:1", "--wait-timeout 60s", "a"),
         ("b", "closed:1", "--detach", "a"),
-        ("c", "web:1", "--timeout 60s --supersede", "c"),
+        ("c", "web:1", "--wait-timeout 60s --supersede", "c"),
     ] {
         let service = json!({
             "image": image,
@@ -193,7 +193,8 @@ fn a_route_to_a_closed_port_fails_the_deployment_that_adds_it() -> Result<()> {
     let deploy = |service: &Value, timeout: &str| {
         std::fs::write(&file, json!({"services": {"a": service}}).to_string())?;
         let path = file.display();
-        let line = format!("stack deploy --resolve-image never --timeout {timeout} -c {path} s");
+        let line =
+            format!("stack deploy --resolve-image never --wait-timeout {timeout} -c {path} s");
         node.swarmr(&Vec::from_iter(line.split(' ')))
     };
     let mut service =
@@ -292,7 +293,7 @@ fn a_route_stays_as_it_was_until_its_replacement_serves() -> Result<()> {
         "c": routed("web:1", &["split.test=80", "guarded.test=80,forward-auth=a:80"]),
         "d": routed("web:1", &["merged.test=80"]),
     });
-    deploy("--timeout 60s", before)?;
+    deploy("--wait-timeout 60s", before)?;
     let after = json!({
         "a": routed("web:1", &[]),
         "b": routed("closed:1", &["new.test=80", "merged.test=80"]),

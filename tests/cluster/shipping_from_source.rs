@@ -218,7 +218,7 @@ fn a_built_stack_without_its_certificate_is_not_reported_as_ready() {
     assert!(!private.stderr.contains("route ls"), "{private:?}");
 
     project.write("compose.yml", &compose("shop.example.com"));
-    let limited = format!("{deploy} --timeout 1s");
+    let limited = format!("{deploy} --wait-timeout 1s");
     // On a busy host, the first attempts time out before the tasks have converged.
     let public = eventually("only the certificate is missing", WAIT_LIMIT, || {
         let output = project.run(node, &limited);

@@ -116,7 +116,6 @@ pub(crate) enum Command {
     /// Show the resource usage of tasks, services or nodes, busiest first
     Top(TopArgs),
     /// Print a link that signs a browser in to the web UI
-    #[command(alias = "page")]
     Ui(UiArgs),
     /// Check that this host has what swarmr needs: engine, kernel, ports and disk
     Check(CheckArgs),
@@ -310,14 +309,6 @@ mod tests {
     #[test]
     fn the_command_tree_is_valid() {
         Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn page_is_an_alias_of_ui() {
-        for name in ["ui", "page"] {
-            let cli = Cli::try_parse_from(["swarmr", name]).unwrap();
-            assert!(matches!(cli.command, Command::Ui(_)), "{name}");
-        }
     }
 
     #[test]

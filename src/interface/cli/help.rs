@@ -208,15 +208,9 @@ mod tests {
         for (line, help, hidden) in [
             ("swarm update --managers 3", "--help", "\n  swarm "),
             ("stack down shop", "stack --help", "alias"),
-            ("deploy --timeout 1s", "deploy --help", "--timeout"),
-            ("rollback --timeout 1s", "rollback --help", "--timeout"),
-            ("stack rm --timeout 1s a", "stack rm --help", "--timeout"),
-            ("run --timeout 1s nginx", "run --help", "--timeout"),
         ] {
-            for line in [line, &line.replace("--timeout", "--wait-timeout")] {
-                let line = format!("swarmr {line}");
-                command().try_get_matches_from(line.split(' ')).unwrap();
-            }
+            let line = format!("swarmr {line}");
+            command().try_get_matches_from(line.split(' ')).unwrap();
             let text = error(&format!("swarmr {help}"));
             assert!(!text.contains(hidden), "{text}");
         }
@@ -320,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_start_no_daemon_hide_its_options_and_still_accept_them() {
+    fn commands_that_start_no_daemon_refuse_its_options() {
         let unused = [
             "--encrypt-in-user-space",
             "--node-generic-resource=ssd=1",

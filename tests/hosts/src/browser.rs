@@ -69,7 +69,7 @@ impl Browser {
     /// Signs in to a manager's web UI with a login link of that scheme (`http://`). Returns the
     /// UI's base URL.
     pub fn sign_in(&self, manager: &LocalNode, scheme: &str) -> Result<String> {
-        let links = manager.swarmr(&["page"])?.ok()?;
+        let links = manager.swarmr(&["ui"])?.ok()?;
         let link = links.lines().find(|link| link.starts_with(scheme));
         let link = link.with_context(|| format!("no {scheme} among {links}"))?;
         self.goto(link)?;

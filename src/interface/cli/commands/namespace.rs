@@ -103,7 +103,7 @@ struct Settings {
     max_priority: Option<Clearable<i32>>,
     /// Let the namespace's clients attach to this network of another namespace, given by its full
     /// name; may be repeated
-    #[arg(long, alias = "shared-network-add", value_name = "NETWORK")]
+    #[arg(long, value_name = "NETWORK")]
     shared_network: Vec<String>,
 }
 

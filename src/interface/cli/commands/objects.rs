@@ -66,7 +66,7 @@ impl NewLabels {
 #[derive(Debug, Args)]
 pub(super) struct LabelChanges {
     /// Add or update a label
-    #[arg(long, alias = "label", value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label_add: Vec<(String, String)>,
     /// Remove a label
     #[arg(long, value_name = "KEY")]

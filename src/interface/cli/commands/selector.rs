@@ -106,7 +106,7 @@ pub(crate) struct UpdateArgs {
     /// Remove an alias
     #[arg(long, value_name = "NAME")]
     alias_rm: Vec<String>,
-    #[arg(long, alias = "route", value_name = routes::SYNTAX, help = routes::HELP)]
+    #[arg(long, value_name = routes::SYNTAX, help = routes::HELP)]
     route_add: Vec<HttpRoute>,
     /// Remove an HTTP route
     #[arg(long, value_name = "HOST[/PATH]", value_parser = parse_address)]

@@ -29,6 +29,9 @@ const POOL_ALONGSIDE: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 64, 0, 0), 11);
 /// The range of `--min-election-timeout`, which is also that of the measured timeout.
 const ELECTION_TIMEOUTS: [Nanos; 2] = [Nanos::from_millis(150), Nanos::from_secs(10)];
 
+pub(crate) const ALONGSIDE_SWARM_HELP: &str = "Run alongside Docker Swarm on the same engine: overlay traffic uses \
+    port 14789, subnets come from 10.64.0.0/11, and tasks that mount docker.sock get the engine's own socket";
+
 /// The daemon's startup options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DaemonArgs {
@@ -61,9 +64,9 @@ pub struct DataplaneArgs {
     pub log_json: bool,
 }
 
-/// Options of the daemon and of the commands that start it.
+/// The options that say which daemon of this host is meant.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct MachineFlags {
+pub(crate) struct PathFlags {
     /// Directory for the daemon's persistent state
     #[arg(
         long,
@@ -81,9 +84,14 @@ pub(crate) struct MachineFlags {
         value_parser = EngineAddress::from_str
     )]
     pub(crate) engine: EngineAddress,
-    /// Run alongside Docker Swarm on the same engine: overlay traffic uses port 14789, subnets come from
-    /// 10.64.0.0/11, and tasks that mount docker.sock get the engine's own socket
-    #[arg(long)]
+}
+
+/// Options of the daemon and of the commands that start it.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct MachineFlags {
+    #[command(flatten)]
+    pub(crate) paths: PathFlags,
+    #[arg(long, help = ALONGSIDE_SWARM_HELP)]
     pub(crate) alongside_swarm: bool,
     /// Encrypt overlay networks with swarmr's own WireGuard implementation, even if the kernel has
     /// one
@@ -118,25 +126,24 @@ pub(crate) struct MachineFlags {
     pub(crate) min_election_timeout: Option<Nanos>,
 }
 
-/// Returns a function for clap's `mut_args` that hides all of [`MachineFlags`] except `used`. Commands
-/// that start no daemon still accept the other options, so that existing scripts keep working.
-pub(crate) fn hide_machine_flags_except(used: &'static [&'static str]) -> impl Fn(Arg) -> Arg {
-    let flags = MachineFlags::augment_args(clap::Command::new("flags"));
-    move |argument| {
-        let id = argument.get_id();
-        let is_machine_flag = flags.get_arguments().any(|flag| flag.get_id() == id);
-        if is_machine_flag && !used.contains(&id.as_str()) {
-            argument.hide(true)
-        } else {
-            argument
+impl MachineFlags {
+    /// Returns the default options with these paths, for the commands that start no daemon.
+    pub(crate) const fn with_paths(paths: PathFlags) -> Self {
+        Self {
+            paths,
+            alongside_swarm: false,
+            encrypt_in_user_space: false,
+            node_generic_resource: Vec::new(),
+            node_device: Vec::new(),
+            metrics: None,
+            traces: None,
+            min_election_timeout: None,
         }
     }
-}
 
-impl MachineFlags {
     /// The engine's socket; `None` for the fake runtime.
     pub(crate) fn engine_socket(&self) -> Option<&Path> {
-        match &self.engine {
+        match &self.paths.engine {
             EngineAddress::Unix(socket) => Some(socket),
             EngineAddress::Fake => None,
         }
@@ -164,7 +171,7 @@ impl MachineFlags {
     }
 
     pub(crate) fn is_default_state_dir(&self) -> bool {
-        self.state_dir.as_os_str() == DEFAULT_STATE_DIR
+        self.paths.state_dir.as_os_str() == DEFAULT_STATE_DIR
     }
 }
 
@@ -202,8 +209,8 @@ pub(crate) fn daemon_args(global: &Global, flags: DaemonFlags) -> DaemonArgs {
     let min_election_timeout = flags.machine.min_election_timeout;
     DaemonArgs {
         socket: global.socket(),
-        engine: flags.machine.engine,
-        state_dir: flags.machine.state_dir,
+        engine: flags.machine.paths.engine,
+        state_dir: flags.machine.paths.state_dir,
         group: flags.group,
         alongside_swarm: flags.machine.alongside_swarm,
         encrypt_in_user_space: flags.machine.encrypt_in_user_space,

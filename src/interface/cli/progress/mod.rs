@@ -46,7 +46,6 @@ pub(crate) struct ProgressFlags {
     /// Maximum time to wait for the tasks, such as 5m; the change continues afterwards [default: no
     /// limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
-    #[arg(alias = "timeout")]
     wait_timeout: Option<Nanos>,
 }
 

@@ -19,7 +19,6 @@ pub(crate) struct WaitFlags {
     quiet: bool,
     /// Maximum time to wait, such as 5m; the work continues afterwards [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "detach")]
-    #[arg(alias = "timeout")]
     wait_timeout: Option<Nanos>,
 }
 

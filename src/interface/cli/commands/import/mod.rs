@@ -57,7 +57,7 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "FILE")]
     save: Option<std::path::PathBuf>,
     /// Maximum time to wait for each service's tasks to run, such as 5m
-    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(long = "wait-timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }

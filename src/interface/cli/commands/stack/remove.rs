@@ -40,7 +40,7 @@ pub(crate) struct RemoveArgs {
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
     /// Maximum time to wait for the tasks to stop [default: 10m]
-    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(long = "wait-timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }

@@ -59,7 +59,7 @@ struct RollbackFlags {
     detach: Option<bool>,
     /// Maximum time to wait for the tasks, such as 5m; the rollback continues afterwards
     /// [default: no limit]
-    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(long = "wait-timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
     /// Only print warnings and errors

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::connect::context::Context;
 use crate::connect::docker_context;
 use crate::connect::options::Global;
-use crate::connect::options::{MachineFlags, hide_machine_flags_except};
+use crate::connect::options::{MachineFlags, PathFlags};
 use crate::host::launch::unit::{self, UNIT, Units};
 use crate::host::{launch, state_dir};
 use crate::output::failure::{Exit, Failure};
@@ -31,7 +31,6 @@ const MEMBER_FILE: &str = "node/settings.json";
 
 #[derive(Debug, Args)]
 #[command(
-    mut_args = hide_machine_flags_except(&["state_dir", "engine"]),
     after_help = "Stops the daemon, and removes its systemd unit, containers, networks, firewall rules, state \
         directory and Docker context. Images, named volumes and the swarmr program stay. If the daemon was started \
         with --state-dir, --engine or --socket, pass the same values."
@@ -41,7 +40,7 @@ pub(crate) struct UninstallArgs {
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]
-    machine: MachineFlags,
+    paths: PathFlags,
 }
 
 pub(crate) async fn run(
@@ -49,14 +48,15 @@ pub(crate) async fn run(
     global: &Global,
     args: UninstallArgs,
 ) -> Result<(), Failure> {
+    let machine = MachineFlags::with_paths(args.paths);
     // With other paths, this would stop the daemon and delete the only record of what it leaves.
-    let missing = launch::missing_paths(context, global, &args.machine).await;
+    let missing = launch::missing_paths(context, global, &machine).await;
     if !missing.is_empty() {
         let message = "this host's daemon uses other paths than this command; nothing was removed";
         let advice = format!("Run the command again with {}.", missing.join(" "));
         return Err(Failure::new(Exit::Conflict, message).next(advice));
     }
-    let state_dir = &args.machine.state_dir;
+    let state_dir = &machine.paths.state_dir;
     if !args.force {
         ensure_not_in_cluster(context, state_dir).await?;
     }
@@ -65,13 +65,13 @@ pub(crate) async fn run(
         Ok(summary) => summary.lines().for_each(|line| context.say(line)),
         Err(failure) => failures.push(failure),
     };
-    if unit::applies(global, &args.machine) {
+    if unit::applies(global, &machine) {
         record(disable_unit());
     }
     record(stop_server(&context.client, "the daemon").await);
     record(remove_floating_ips(context.client.socket()).await);
     record(stop_dataplane(context, state_dir).await);
-    if let Some(engine) = args.machine.engine_socket() {
+    if let Some(engine) = machine.engine_socket() {
         record(remove_engine_objects(context, engine).await);
         for outcome in kernel::clean() {
             record(outcome);

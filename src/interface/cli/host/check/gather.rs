@@ -49,7 +49,7 @@ pub(super) async fn facts(
         None => Engine::NotNeeded,
         Some(socket) => engine(context, socket).await,
     };
-    let mut disks = vec![disk("daemon state", &machine.state_dir)];
+    let mut disks = vec![disk("daemon state", &machine.paths.state_dir)];
     if let Engine::Responding(info) = &engine
         && !info.docker_root_dir.is_empty()
     {

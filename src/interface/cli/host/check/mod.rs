@@ -17,13 +17,12 @@ use swarmr_spec::network::Subnet;
 
 use crate::connect::context::Context;
 use crate::connect::options::Global;
-use crate::connect::options::{MachineFlags, hide_machine_flags_except};
+use crate::connect::options::{ALONGSIDE_SWARM_HELP, MachineFlags, PathFlags};
 use crate::output::SafeText;
 use crate::output::failure::Failure;
 use evaluate::{Finding, Level};
 
 #[derive(Debug, Args)]
-#[command(mut_args = hide_machine_flags_except(&["state_dir", "engine", "alongside_swarm"]))]
 pub(crate) struct CheckArgs {
     /// Print the findings as a JSON array
     #[arg(long)]
@@ -37,7 +36,9 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:2377")]
     listen_addr: String,
     #[command(flatten)]
-    machine: MachineFlags,
+    paths: PathFlags,
+    #[arg(long, help = ALONGSIDE_SWARM_HELP)]
+    alongside_swarm: bool,
 }
 
 /// The ports and subnets that must be available to a daemon that is about to start.
@@ -56,14 +57,18 @@ pub(crate) async fn run(
     _global: &Global,
     args: &CheckArgs,
 ) -> Result<(), Failure> {
+    let machine = MachineFlags {
+        alongside_swarm: args.alongside_swarm,
+        ..MachineFlags::with_paths(args.paths.clone())
+    };
     let expected = Requirements {
         listen_addr: args.listen_addr.clone(),
-        data_path_port: args.machine.data_path_port(0),
-        address_pools: args.machine.address_pools(&args.default_addr_pool),
+        data_path_port: machine.data_path_port(0),
+        address_pools: machine.address_pools(&args.default_addr_pool),
     };
     let running = context.client.ping().await.is_ok();
-    let facts = gather::facts(context, &args.machine, &expected, running).await;
-    let mut findings = evaluate::evaluate(&facts, &expected, args.machine.alongside_swarm);
+    let facts = gather::facts(context, &machine, &expected, running).await;
+    let mut findings = evaluate::evaluate(&facts, &expected, machine.alongside_swarm);
     // Only backups need restic, so starting a daemon does not warn about it.
     findings.push(restic::check());
     findings.push(lego::check(running && lego::is_needed(context).await));

@@ -77,9 +77,9 @@ pub(super) fn all(global: &Global, machine: &MachineFlags) -> Vec<DaemonOption> 
         absolute.display().to_string()
     };
     let mut values = vec![
-        ("--state-dir", absolute(&machine.state_dir)),
+        ("--state-dir", absolute(&machine.paths.state_dir)),
         ("--socket", absolute(&global.socket())),
-        ("--engine", machine.engine.to_string()),
+        ("--engine", machine.paths.engine.to_string()),
         ("--log-level", global.log_level.clone()),
         ("--log-format", global.log_format.clone()),
     ];

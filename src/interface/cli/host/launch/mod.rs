@@ -41,7 +41,7 @@ pub(crate) async fn ensure_daemon(
         && unit::main_pid() == Some(pid)
     {
         enable_at_boot(context, UNIT);
-        if machine.engine.to_string() == DEFAULT_ENGINE {
+        if machine.paths.engine.to_string() == DEFAULT_ENGINE {
             enable_at_boot(context, ENGINE_UNIT);
         }
     }
@@ -76,7 +76,7 @@ async fn ensure_running(
         Err(ClientError::NotRunning { .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    state_dir::ensure_usable(&machine.state_dir)?;
+    state_dir::ensure_usable(&machine.paths.state_dir)?;
     check::preflight(context, machine, expected).await?;
     if let Some(units) = Units::of_host() {
         if unit::applies(global, machine) {
@@ -90,7 +90,7 @@ async fn ensure_running(
              restarted after a crash or a reboot."
         ));
     }
-    let log = machine.state_dir.join("daemon.log");
+    let log = machine.paths.state_dir.join("daemon.log");
     let mut started = start_detached(global, machine, log)?;
     context.say(&format!(
         "Started the daemon (process {}), logging to {}",
@@ -192,7 +192,7 @@ async fn apply_to_running(
         && unit::main_pid() == Some(pid)
         && context.swarm_info().await?.local_node_state == "inactive"
     {
-        state_dir::ensure_usable(&machine.state_dir)?;
+        state_dir::ensure_usable(&machine.paths.state_dir)?;
         configure_unit(context, &units, global, machine)?;
         unit::systemctl(&["enable", UNIT])?;
         unit::systemctl(&["restart", UNIT])?;
@@ -221,7 +221,7 @@ fn start_detached(
     log: PathBuf,
 ) -> Result<SpawnedDaemon, Failure> {
     const WHAT: &str = "state directory";
-    let state_dir = &machine.state_dir;
+    let state_dir = &machine.paths.state_dir;
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)

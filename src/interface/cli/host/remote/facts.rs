@@ -56,7 +56,7 @@ impl Facts {
     pub(crate) async fn gather(shell: &Shell, machine: &MachineFlags) -> Result<Self, Failure> {
         let engine = machine.engine_socket().unwrap_or(Path::new(""));
         let engine = quote(&engine.to_string_lossy());
-        let state_dir = quote(&machine.state_dir.to_string_lossy());
+        let state_dir = quote(&machine.paths.state_dir.to_string_lossy());
         let script = format!("set -- {engine} {state_dir}\n{SCRIPT}");
         let output = shell.run_script("inspect the host", &script, "").await?;
         Ok(Self {

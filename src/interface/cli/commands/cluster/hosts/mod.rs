@@ -213,7 +213,9 @@ fn goal(
     let vxlan_port = swarm.map(|it| it.data_path_port).filter(|it| *it != 0);
     let engine = match request.machine.engine_socket() {
         None => EngineChoice::Fake,
-        Some(_) if request.machine.engine.to_string() == DEFAULT_ENGINE => EngineChoice::Default,
+        Some(_) if request.machine.paths.engine.to_string() == DEFAULT_ENGINE => {
+            EngineChoice::Default
+        }
         Some(_) => EngineChoice::Custom,
     };
     Goal {
