@@ -3,5 +3,6 @@
 pub(crate) mod artifact;
 pub(crate) mod check;
 pub(crate) mod launch;
+pub(crate) mod leftovers;
 pub(crate) mod remote;
 pub(crate) mod state_dir;

@@ -5,7 +5,9 @@
 //! except for the tables that the agent still has (`shared_tables`), and continues with differences
 //! (`delta`).
 
+mod auth_handover;
 mod cache;
+mod certificate_handover;
 pub(crate) mod changes;
 mod delta;
 mod entry_point;

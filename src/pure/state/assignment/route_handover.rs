@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarmr_spec::routing::{CertificateSource, ForwardAuth, HttpRoute};
+use swarmr_spec::routing::HttpRoute;
 
 use super::route_transition::is_protected;
 use super::routing::RoutedService;
@@ -97,7 +97,7 @@ impl State {
     }
 
     /// A new task gets no requests by an old route, because it may rely on a proxy in front of it.
-    fn serves_as_before(&self, service: &Service, before: &Previous) -> bool {
+    pub(super) fn serves_as_before(&self, service: &Service, before: &Previous) -> bool {
         let tasks = self.tasks_of(service.id);
         let mut backends = tasks.filter(|task| self.is_backend(task)).peekable();
         backends.peek().is_some()
@@ -174,65 +174,6 @@ impl State {
                 }
             }
             routed.routes.push(held);
-        }
-    }
-
-    /// Returns the secret that a host used before it changed to ACME, until the first order succeeds.
-    pub(super) fn interim_certificate(&self, host: &str) -> Option<String> {
-        let acme = CertificateSource::Acme;
-        let stored = self.route_certificate(host);
-        if stored.is_some_and(|it| it.source == acme && it.issued.is_some()) {
-            return None;
-        }
-        self.routes_for_host(host)
-            .into_iter()
-            .filter(|(_, route)| route.certificate_source().as_ref() == Some(&acme))
-            .filter_map(|(owner, _)| self.service(owner.id))
-            .flat_map(|service| service.revisions.iter().rev())
-            .flat_map(|revision| revision.spec.routes())
-            .find_map(|route| match route.certificate_source()? {
-                CertificateSource::Secret(name) if route.host() == host => Some(name),
-                _ => None,
-            })
-    }
-
-    pub(crate) fn is_interim_certificate(&self, secret: &str) -> bool {
-        let hosts = self.certificate_hosts();
-        hosts
-            .keys()
-            .any(|host| self.interim_certificate(host).as_deref() == Some(secret))
-    }
-
-    /// Keeps asking the previous authentication service or port until the new one has a task. A renamed one
-    /// is asked for as long as it serves its own routes, on which users sign in.
-    pub(super) fn keep_auth_service(&self, service: &Service, routes: &mut [HttpRoute]) {
-        let Some(before) = self.before_release(service) else {
-            return;
-        };
-        let is_starting = |auth: &ForwardAuth| {
-            self.service_named(&auth.service).is_some_and(|login| {
-                self.tasks_of(login.id).all(|task| {
-                    !self.is_backend(task) || login.outgoing_spec(task.spec_version).is_some()
-                })
-            })
-        };
-        let awaits_pruning = |auth: &ForwardAuth| {
-            self.service_named(&auth.service).is_some_and(|login| {
-                self.is_incumbent(login)
-                    && self.tasks_of(login.id).any(|task| self.is_backend(task))
-            })
-        };
-        for old in before.spec.routes() {
-            if let Some(previous) = &old.forward_auth
-                && let Some(route) = routes.iter_mut().find(|it| it.address() == old.address())
-                && let Some(auth) = &mut route.forward_auth
-                && (&auth.service, auth.port) != (&previous.service, previous.port)
-                // The proxy removes only the listed headers from a client's request.
-                && (auth.headers == previous.headers || self.serves_as_before(service, before))
-                && (is_starting(auth) || awaits_pruning(previous))
-            {
-                auth.clone_from(previous);
-            }
         }
     }
 }

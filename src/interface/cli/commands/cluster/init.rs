@@ -10,13 +10,14 @@ use super::hosts::{self, Request, SshFlags};
 use super::settings::SettingFlags;
 use super::token::{self, JoinInfo};
 use super::{LIFECYCLE_DEADLINE, get_swarm, lock};
-use crate::commands::{uninstall, values};
+use crate::commands::values;
 use crate::connect::context::Context;
 use crate::connect::docker_context;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::host::check::Requirements;
 use crate::host::launch;
+use crate::host::leftovers;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
 
@@ -134,7 +135,7 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
         address_pools: args.machine.address_pools(&args.default_addr_pool),
     };
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
-    uninstall::ensure_no_leftovers(context, global, &args.machine).await?;
+    leftovers::ensure_none(context, global, &args.machine).await?;
     let request = api::swarm::init().json(&request);
     let node = context
         .client
