@@ -73,7 +73,7 @@ impl fmt::Debug for PrivateKey {
 
 impl fmt::Display for PublicKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -128,15 +128,8 @@ impl FromStr for PublicKey {
 }
 
 fn parse(text: &str) -> Result<[u8; LENGTH], KeyError> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * LENGTH || !digits.iter().all(u8::is_ascii_hexdigit) {
-        return Err(KeyError);
-    }
     let mut bytes = [0; LENGTH];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let pair = std::str::from_utf8(pair).map_err(|_| KeyError)?;
-        *byte = u8::from_str_radix(pair, 16).map_err(|_| KeyError)?;
-    }
+    hex::decode_to_slice(text, &mut bytes).map_err(|_| KeyError)?;
     Ok(bytes)
 }
 

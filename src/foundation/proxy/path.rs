@@ -5,7 +5,25 @@
 //! spelling. The rest keeps its encoding and its repeated slashes, which applications rely on.
 
 use std::borrow::Cow;
-use std::fmt::Write;
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+
+/// What RFC 3986 does not allow in a path. A `%` in a key already starts an escape.
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'<')
+    .add(b'>')
+    .add(b'?')
+    .add(b'[')
+    .add(b'\\')
+    .add(b']')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
 
 pub(crate) struct Path<'a> {
     /// As sent, with dot segments resolved.
@@ -151,14 +169,7 @@ impl Prefix {
         if key.contains(&0) {
             return None;
         }
-        let mut text = String::new();
-        for &byte in &key {
-            if byte.is_ascii_alphanumeric() || b"/%-._~!$&'()*+,;=:@".contains(&byte) {
-                text.push(char::from(byte));
-            } else {
-                write!(text, "%{byte:02X}").ok()?;
-            }
-        }
+        let text: String = percent_encode(&key, ESCAPED).collect();
         Some(Self {
             segments: text.matches('/').count(),
             extent: Extent::Subtree,

@@ -1,5 +1,14 @@
 //! Percent-encoding of request paths and queries.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// Everything but the unreserved characters of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~');
+
 /// Returns the decoded segments of a path, without empty ones.
 pub fn segments(path: &str) -> Vec<String> {
     path.split('/')
@@ -10,43 +19,15 @@ pub fn segments(path: &str) -> Vec<String> {
 
 /// Decodes percent-encoding. In a query, `+` is a space. Invalid escapes are left unchanged.
 pub fn decode(text: &str, in_query: bool) -> String {
-    let bytes = text.as_bytes();
-    if !bytes.iter().any(|byte| matches!(byte, b'%' | b'+')) {
-        return text.to_owned();
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    if in_query {
+        decode(&text.replace('+', " "))
+    } else {
+        decode(text)
     }
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut index = 0;
-    while let Some(&byte) = bytes.get(index) {
-        let escaped = (byte == b'%')
-            .then(|| bytes.get(index + 1..index + 3))
-            .flatten()
-            // `from_str_radix` would accept a sign.
-            .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-            .and_then(|digits| std::str::from_utf8(digits).ok())
-            .and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        match escaped {
-            Some(value) => {
-                decoded.push(value);
-                index += 3;
-            }
-            None => {
-                decoded.push(if byte == b'+' && in_query { b' ' } else { byte });
-                index += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 /// Percent-encodes one component of a query or path. The inverse of [`decode`].
 pub fn encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
+    utf8_percent_encode(text, ESCAPED).collect()
 }

@@ -1,11 +1,13 @@
 //! Builds request targets: paths and queries.
 
+use swarmr_api_types::uri::encode;
+
 /// Builds a percent-encoded request target from path segments and query parameters.
 pub fn target(path: &[&str], query: &[(&str, &str)]) -> String {
     let mut target = String::new();
     for part in path {
         target.push('/');
-        percent_encode(part, &mut target);
+        target.push_str(&encode(part));
     }
     push_query(query, &mut target);
     target
@@ -15,20 +17,9 @@ pub fn target(path: &[&str], query: &[(&str, &str)]) -> String {
 pub(crate) fn push_query(query: &[(&str, &str)], target: &mut String) {
     for (key, value) in query {
         target.push(if target.contains('?') { '&' } else { '?' });
-        percent_encode(key, target);
+        target.push_str(&encode(key));
         target.push('=');
-        percent_encode(value, target);
-    }
-}
-
-fn percent_encode(text: &str, into: &mut String) {
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                into.push(char::from(byte));
-            }
-            _ => into.push_str(&format!("%{byte:02X}")),
-        }
+        target.push_str(&encode(value));
     }
 }
 

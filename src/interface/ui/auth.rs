@@ -142,7 +142,7 @@ impl Authenticator {
     }
 
     fn token(&self, identity: &str) -> String {
-        hex(&hash_secret(&format!("{:032x} {identity}", self.secret)))
+        hex::encode(hash_secret(&format!("{:032x} {identity}", self.secret)))
     }
 
     /// Returns whether a form has this user's CSRF token and is not a cross-site request.
@@ -165,14 +165,14 @@ fn named_user(ui_request: &UiRequest) -> Option<UiUser> {
     Some(UiUser {
         api_client: ui_request.as_user(&session_id(secret))?,
         // It depends only on the cookie, so forms stay valid on other managers and after a restart.
-        token: hex(&hash_secret(&format!("csrf {secret}"))),
+        token: hex::encode(hash_secret(&format!("csrf {secret}"))),
         has_session: true,
     })
 }
 
 /// Returns the ID under which the state stores a named user's session.
 pub(crate) fn session_id(secret: &str) -> String {
-    hex(&hash_secret(secret))
+    hex::encode(hash_secret(secret))
 }
 
 /// Generates a link's code or a session's secret.
@@ -216,13 +216,6 @@ fn lock(table: &Mutex<GrantTable>) -> MutexGuard<'_, GrantTable> {
 
 fn hash_secret(secret: &str) -> SecretHash {
     Sha256::digest(secret.as_bytes()).into()
-}
-
-fn hex(hash_secret: &SecretHash) -> String {
-    hash_secret
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
 }
 
 #[cfg(test)]

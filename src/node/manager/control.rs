@@ -12,7 +12,6 @@ use swarmr_state::objects::node::{NodeState, NodeStatus};
 use swarmr_state::objects::standalone::NAME_BYTES_MAX;
 
 use crate::authority;
-use crate::returning::hexadecimal;
 use crate::store::{LocalProposeError, Proposal, Store};
 
 /// Time limit for moving tasks one at a time off a host that is shutting down. Users will not wait
@@ -161,7 +160,7 @@ async fn renew(store: &Store, from: NodeId, csr_pem: &str) -> ControlResponse {
     let (Some(cluster), Some(node)) = (state.cluster(), state.node(from)) else {
         return ControlResponse::Refused(format!("node {from} is not part of this cluster"));
     };
-    let key = requested_key(csr_pem).map(|key| hexadecimal(&key));
+    let key = requested_key(csr_pem).map(hex::encode);
     if !key.is_ok_and(|key| node.is_known_by(&key)) {
         return ControlResponse::Refused(format!(
             "the key does not match the registered key of node {from}"

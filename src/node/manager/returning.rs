@@ -49,7 +49,7 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
     };
     let issued = requested_key(&request.csr_pem)
         .map_err(anyhow::Error::from)
-        .and_then(|key| check_renewal(node, &hexadecimal(&key), store.now()))
+        .and_then(|key| check_renewal(node, &hex::encode(key), store.now()))
         .and_then(|()| {
             let role = (node.spec.role, Some(state.index()));
             Ok(authority::issue(
@@ -105,14 +105,9 @@ fn check_renewal(node: &Node, key: &str, now: Timestamp) -> anyhow::Result<()> {
 pub fn is_impostor(state: &State, peer: &Peer) -> bool {
     let id = peer.node_id().and_then(|id| id.parse::<NodeId>().ok());
     let node = id.and_then(|id| state.node(id));
-    let key = peer.key.as_ref().map(hexadecimal);
+    let key = peer.key.map(hex::encode);
     node.zip(key)
         .is_some_and(|(node, key)| !node.is_known_by(&key))
-}
-
-/// Formats a key digest as nodes report it.
-pub fn hexadecimal(digest: &[u8; 32]) -> String {
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "sha256:";
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// A digest, written as `sha256:` followed by 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -24,13 +23,10 @@ impl Digest {
 
     /// Returns the 64 hex digits without the prefix.
     pub fn hex(&self) -> String {
+        // `hex::encode` appends one character at a time. Speed matters because every client write
+        // extends the audit log's hash chain.
         let mut text = vec![0; 64];
-        // Formatting with `fmt` would take longer than computing the hash. Speed matters because
-        // every client write extends the audit log's hash chain.
-        for (digits, byte) in text.chunks_exact_mut(2).zip(self.0) {
-            digits[0] = DIGITS[usize::from(byte >> 4)];
-            digits[1] = DIGITS[usize::from(byte & 0xf)];
-        }
+        hex::encode_to_slice(self.0, &mut text).expect("32 bytes have 64 digits");
         String::from_utf8(text).expect("hex digits are ASCII")
     }
 }
@@ -52,18 +48,9 @@ impl FromStr for Digest {
 
     fn from_str(text: &str) -> Result<Self, ParseDigestError> {
         let invalid = || ParseDigestError(text.to_owned());
-        let hex = text.strip_prefix(PREFIX).ok_or_else(invalid)?;
-        let digits: Option<Vec<u8>> = hex
-            .chars()
-            .map(|digit| u8::try_from(digit.to_digit(16)?).ok())
-            .collect();
-        let digits = digits
-            .filter(|digits| digits.len() == 64)
-            .ok_or_else(invalid)?;
+        let digits = text.strip_prefix(PREFIX).ok_or_else(invalid)?;
         let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = pair[0] << 4 | pair[1];
-        }
+        hex::decode_to_slice(digits, &mut bytes).map_err(|_| invalid())?;
         Ok(Self(bytes))
     }
 }

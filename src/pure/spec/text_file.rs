@@ -1,5 +1,7 @@
 //! Decodes text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark.
 
+use encoding_rs::{DecoderResult, UTF_8, UTF_16BE, UTF_16LE};
+
 /// A file that is not text in a supported encoding.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the file is not UTF-8 text or UTF-16 text: it has {found}; save it as UTF-8")]
@@ -20,13 +22,28 @@ impl EncodingError {
 
 /// Returns the text without a byte order mark. No byte is replaced or dropped.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    let text = match bytes {
+    let encoding = match bytes {
         // Without a byte order mark, detect UTF-16 by assuming that the first character is ASCII,
         // as YAML does.
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => utf8(bytes)?,
+        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => UTF_16LE,
+        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => UTF_16BE,
+        _ => UTF_8,
     };
+    // Unlike `Encoding::decode`, a decoder keeps the text before an error, which gives its line.
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.unwrap_or_default());
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    if result != DecoderResult::InputEmpty {
+        let found = match bytes.get(text.len()) {
+            Some(byte) if encoding == UTF_8 => format!("the byte {byte:#04x}"),
+            _ if bytes.len() == 2 * text.encode_utf16().count() + 1 => {
+                "an incomplete last character".to_owned()
+            }
+            _ => "an unpaired surrogate".to_owned(),
+        };
+        return Err(EncodingError::after(&text, found));
+    }
     match text.split_once('\0') {
         Some((valid, _)) => Err(EncodingError::after(valid, "a NUL character")),
         None => Ok(text.trim_start_matches('\u{feff}').to_owned()),
@@ -103,34 +120,6 @@ pub fn env_lines(text: &str) -> impl Iterator<Item = EnvLine<'_>> {
     })
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {
-    let Some(chunk) = bytes.utf8_chunks().next() else {
-        return Ok(String::new());
-    };
-    match chunk.invalid().first() {
-        Some(byte) => Err(EncodingError::after(
-            chunk.valid(),
-            format!("the byte {byte:#04x}"),
-        )),
-        None => Ok(chunk.valid().to_owned()),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::new();
-    for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        match decoded {
-            Ok(char) => text.push(char),
-            Err(_) => return Err(EncodingError::after(&text, "an unpaired surrogate")),
-        }
-    }
-    match rest {
-        [] => Ok(text),
-        _ => Err(EncodingError::after(&text, "an incomplete last character")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -141,6 +130,7 @@ mod tests {
     fn an_error_names_the_line_and_the_cause() {
         for (bytes, line, cause) in [
             (&b"A=1\nB=caf\xe9\n"[..], 2, "the byte 0xe9"),
+            (b"A=1\n\xe2\x82", 2, "the byte 0xe2"),
             (b"A=1\n\nB=\0", 3, "a NUL character"),
             (b"\xff\xfeA\0\n\0\0\xd8", 2, "an unpaired surrogate"),
             (b"\xff\xfeA\0=", 1, "an incomplete last character"),

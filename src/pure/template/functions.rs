@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use percent_encoding::percent_encode_byte;
+
 use crate::{Fault, FaultKind, Value, printf};
 
 pub(crate) const NAMES: &[&str] = &[
@@ -258,7 +260,7 @@ fn escape_query(character: char) -> Option<String> {
             character
                 .to_string()
                 .bytes()
-                .map(|byte| format!("%{byte:02X}"))
+                .map(percent_encode_byte)
                 .collect(),
         ),
     }

@@ -284,17 +284,12 @@ impl Directive<'_> {
             .chars()
             .take(self.precision.unwrap_or(usize::MAX))
             .collect();
-        let hex = || {
-            text.bytes()
-                .map(|byte| format!("{byte:02x}"))
-                .collect::<String>()
-        };
         Some(self.pad(&match self.verb {
             'v' if self.has('#') => quote(&text, '"'),
             'v' | 's' => text,
             'q' => quote(&text, '"'),
-            'x' => hex(),
-            'X' => hex().to_uppercase(),
+            'x' => hex::encode(text),
+            'X' => hex::encode_upper(text),
             _ => return None,
         }))
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderName, Uri};
+use percent_encoding::percent_encode_byte;
 
 use crate::refusal::Refusal;
 
@@ -29,12 +30,10 @@ pub(super) fn must_move(target: &[u8]) -> bool {
 }
 
 fn encode(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let mut encoded = String::with_capacity(bytes.len());
     for &byte in bytes {
         if needs_encoding(byte) {
-            let digit = |value: u8| char::from(DIGITS[usize::from(value)]);
-            encoded.extend(['%', digit(byte >> 4), digit(byte & 0xF)]);
+            encoded.push_str(percent_encode_byte(byte));
         } else {
             encoded.push(char::from(byte));
         }

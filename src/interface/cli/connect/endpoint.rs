@@ -122,8 +122,7 @@ struct Endpoint {
 
 /// The name of the directories in which Docker's client stores a context.
 pub(crate) fn context_id(name: &str) -> String {
-    let digest = Sha256::digest(name.as_bytes());
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(name.as_bytes()))
 }
 
 /// Reads a Docker context. Returns its endpoint and its certificate directory.

@@ -62,10 +62,9 @@ impl Delivery {
             all.update("\n");
         }
         let hash = all.finalize();
-        let digits = hash.iter().take(16).map(|byte| format!("{byte:02x}"));
         let (content_headers, body) = format::render(format, event);
         Self {
-            id: format!("msg_{}", digits.collect::<String>()),
+            id: format!("msg_{}", hex::encode(&hash[..16])),
             content_headers,
             body,
         }

@@ -1,6 +1,7 @@
 //! Translation of probes and lifecycle hooks.
 
 use crate::json::{port, port_ref, seconds};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use swarmr_kube_model::k8s::{self, IntOrString, checked};
 use swarmr_spec::Nanos;
 use swarmr_spec::extension::{GrpcAction, Hook, HttpAction, PortRef, Probe};
@@ -47,6 +48,7 @@ fn duration(value: Option<i64>) -> Option<Nanos> {
 }
 
 fn http(get: k8s::HTTPGetAction<'_>, container: k8s::Container<'_>) -> Option<HttpAction> {
+    const NOT_GRAPHIC: &AsciiSet = &CONTROLS.add(b' ');
     let get = get.if_set()?;
     let mut headers = Labels::new();
     for header in get.http_headers() {
@@ -57,17 +59,10 @@ fn http(get: k8s::HTTPGetAction<'_>, container: k8s::Container<'_>) -> Option<Ht
             .or_insert_with(|| value.to_owned());
     }
     let path = get.path();
-    let path = path.strip_prefix('/').unwrap_or(path).bytes();
-    let encoded = path.map(|byte| {
-        if byte.is_ascii_graphic() {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    });
+    let path = path.strip_prefix('/').unwrap_or(path);
     Some(HttpAction {
         port: resolve(get.port(), container),
-        path: format!("/{}", String::from_iter(encoded)),
+        path: format!("/{}", utf8_percent_encode(path, NOT_GRAPHIC)),
         tls: get.scheme() == "HTTPS",
         headers,
         ..HttpAction::default()

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use swarmr_io::clock::timestamp;
 use swarmr_manager::peers::ask;
-use swarmr_manager::returning::hexadecimal;
 use swarmr_net::error_chain;
 use swarmr_net::identity::{BACKDATE, NodeIdentity};
 use swarmr_net::quic::{Connection, DialError, call};
@@ -111,7 +110,7 @@ pub(crate) fn report(node: &Node, renewal_error: &str) {
     node.agent.certified(NodeCertificate {
         since: node.settings().certificates_since,
         expires_at: timestamp(identity.not_after()),
-        key: hexadecimal(&identity.key().digest()),
+        key: hex::encode(identity.key().digest()),
         trouble: renewal_error.to_owned(),
     });
 }

@@ -86,7 +86,8 @@ pub fn fields(text: &str) -> Result<Vec<String>, ParseError> {
     }
 }
 
-/// Splits a command into words as a POSIX shell would, without expanding anything.
+/// Splits a command into words as a POSIX shell would, without expanding anything. `#` starts no
+/// comment, as in Compose.
 pub fn words(text: &str) -> Result<Vec<String>, ParseError> {
     let mut all = Vec::new();
     let mut word: Option<String> = None;
@@ -167,6 +168,7 @@ mod tests {
             ),
             (r"one\ word 'two words'", &["one word", "two words"]),
             ("''", &[""]),
+            ("join #chat\r\n", &["join", "#chat"]),
             (r#"a"b"'c'"#, &["abc"]),
         ];
         for (text, expected) in table {

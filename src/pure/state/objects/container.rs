@@ -6,7 +6,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Length in bytes of an engine's container ID.
 const LENGTH: usize = 32;
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// An engine's container ID. The usual 64 hex digits are stored as bytes, which takes a third of
 /// the memory of the text. IDs in any other format are stored as text.
@@ -22,38 +21,21 @@ enum Kind {
 impl ContainerId {
     fn digest(text: &str) -> Option<[u8; LENGTH]> {
         let mut bytes = [0; LENGTH];
-        if text.len() != 2 * LENGTH {
-            return None;
-        }
-        for (byte, digits) in bytes.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            let [high, low] = digits else { return None };
-            *byte = value(*high)? << 4 | value(*low)?;
-        }
-        Some(bytes)
+        hex::decode_to_slice(text, &mut bytes).ok()?;
+        // An ID with upper-case digits would not round-trip.
+        (!text.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(bytes)
     }
-}
 
-impl ContainerId {
     /// Returns whether the ID's text form starts with `start`.
     pub fn starts_with(&self, start: &str) -> bool {
         match &self.0 {
             Kind::Digest(bytes) => {
-                let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-                start.len() <= 2 * LENGTH
-                    && (start.bytes().zip(digits)).all(|(digit, has)| value(digit) == Some(has))
+                let mut digits = [0; 2 * LENGTH];
+                hex::encode_to_slice(bytes, &mut digits).is_ok()
+                    && digits.starts_with(start.as_bytes())
             }
             Kind::Other(text) => text.starts_with(start),
         }
-    }
-}
-
-/// Returns the value of a hex digit. Rejects upper-case digits, because the ID would not
-/// round-trip.
-const fn value(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
     }
 }
 
@@ -72,11 +54,7 @@ impl Default for ContainerId {
 impl fmt::Display for ContainerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Kind::Digest(bytes) => {
-                let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-                let mut digits = digits.filter_map(|digit| DIGITS.get(usize::from(digit)));
-                digits.try_for_each(|digit| fmt::Write::write_char(f, char::from(*digit)))
-            }
+            Kind::Digest(bytes) => f.write_str(&hex::encode(bytes)),
             Kind::Other(text) => f.write_str(text),
         }
     }

@@ -16,8 +16,7 @@ use crate::connect::docker_context;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::host::check::Requirements;
-use crate::host::launch;
-use crate::host::leftovers;
+use crate::host::{launch, leftovers};
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
 
