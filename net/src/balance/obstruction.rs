@@ -90,14 +90,14 @@ fn describe(table: String, chain: String, hook: Hook, bridge: &str) -> Obstructi
 
 #[cfg(test)]
 mod tests {
+    use test_support::nftables::Table;
+
     use super::*;
 
     fn obstructions(hook: &str, rules: &str) -> Vec<String> {
-        let listing = format!(
-            "table inet own {{\nchain main {{\ntype filter hook {hook} priority filter; policy drop;\n{rules}\n}}\n}}\n"
-        );
+        let table = Table::new("inet", "own").base_chain("main", hook, "drop", rules);
         let bridges = ["swr-1", "swr-2"].map(str::to_owned).into();
-        let found = find_in(&HostFirewall::parse("", &listing), &bridges);
+        let found = find_in(&HostFirewall::parse("", &table.listing()), &bridges);
         found.iter().map(ToString::to_string).collect()
     }
 

@@ -123,9 +123,13 @@ pub(crate) const TARGETS: &[Target] = &[
             texts(&[
                 "-P INPUT DROP\n-N own\n-A INPUT ! -i lo -j own\n\
              -A own -p tcp -m multiport --dports 22,80:90 -m comment --comment \"a b\" -j ACCEPT\n",
-                "table inet a {\nchain in {\ntype filter hook input priority 0; policy drop;\n\
-             iifname vmap { \"lo\" : accept, \"eth0\" : jump b }\n}\n\
-             chain b {\ntcp dport != { 1-22, 80 } counter packets 0 bytes 0 reject\n}\n}\n",
+                concat!(
+                    r#"{"nftables":["#,
+                    r#"{"chain":{"family":"inet","table":"a","name":"b"}},"#,
+                    r#"{"chain":{"family":"inet","table":"a","name":"in","type":"filter","hook":"input","prio":0,"policy":"drop"}},"#,
+                    r#"{"rule":{"family":"inet","table":"a","chain":"b","expr":[{"match":{"op":"!=","left":{"payload":{"protocol":"tcp","field":"dport"}},"right":{"set":[{"range":[1,22]},80]}}},{"counter":{"packets":0,"bytes":0}},{"reject":{"type":"icmpx","expr":"port-unreachable"}}]}},"#,
+                    r#"{"rule":{"family":"inet","table":"a","chain":"in","expr":[{"vmap":{"key":{"meta":{"key":"iifname"}},"data":{"set":[["lo",{"accept":null}],["eth0",{"jump":{"target":"b"}}]]}}}]}}]}"#,
+                ),
             ])
         },
     ),

@@ -2,6 +2,7 @@
 
 pub mod golden_file;
 pub mod manual;
+pub mod nftables;
 mod wait;
 
 pub use wait::WaitLimit;

@@ -1,6 +1,6 @@
 //! A parser of the output of `iptables -S`. Pure.
 
-use super::ruleset::{BaseChain, Condition, Hook, Match, Rule, Table, Verdict, words};
+use super::ruleset::{BaseChain, Condition, Hook, Match, Rule, Table, Verdict};
 
 /// The modules whose options are all understood, or that match every packet.
 const KNOWN_MODULES: [&str; 9] = [
@@ -83,4 +83,14 @@ fn rule(words: &[&str]) -> Option<Rule> {
         };
         conditions.push(condition.negated_if(is_negated));
     }
+}
+
+/// Splits a rule at spaces, except inside double quotes.
+fn words(rule: &str) -> Vec<&str> {
+    let mut is_quoted = false;
+    let words = rule.split(|char: char| {
+        is_quoted ^= char == '"';
+        char.is_whitespace() && !is_quoted
+    });
+    words.filter(|word| !word.is_empty()).collect()
 }

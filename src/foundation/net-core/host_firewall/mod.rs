@@ -197,7 +197,7 @@ impl HostFirewall {
         &self.errors
     }
 
-    /// Parses the output of `iptables -S` and of `nft list ruleset`.
+    /// Parses the output of `iptables -S` and of `nft -j list`.
     pub fn parse(iptables: &str, nftables: &str) -> Self {
         Self {
             iptables: iptables::parse(iptables),
@@ -273,9 +273,9 @@ impl HostFirewall {
 /// swarmr's own table, which can be large.
 async fn list_nftables() -> Result<String, CommandError> {
     let mut listing = String::new();
-    for table in nftables::parse(&output("nft", &["list", "chains"]).await?) {
+    for table in nftables::parse(&output("nft", &["-j", "list", "chains"]).await?) {
         if !table.base_chains.is_empty() {
-            let mut arguments = vec!["--terse", "list", "table"];
+            let mut arguments = vec!["-j", "--terse", "list", "table"];
             arguments.extend(table.name.split(' '));
             listing.push_str(&output("nft", &arguments).await?);
         }

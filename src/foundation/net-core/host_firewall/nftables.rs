@@ -1,47 +1,161 @@
-//! A parser of the output of `nft list`. Pure.
+//! Reads the output of `nft -j list`, which libnftables-json(5) describes. Pure.
+//!
+//! The types have only what decides the fate of a packet. The rest is `Other`, which may or may not match.
 
-use super::ruleset::{BaseChain, Condition, Hook, Match, Rule, Table, Verdict, words};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::ruleset::{BaseChain, Condition, Hook, Match, Rule, Table, Verdict};
 
 /// The tables of swarmr and of the container engine.
 const IGNORED_TABLES: [&str; 3] = ["ip swarmr", "inet swarmr", "ip docker-bridges"];
 
-/// Returns the tables that see IPv4 packets.
-pub(super) fn parse(listing: &str) -> Vec<Table> {
-    let mut tables: Vec<Table> = Vec::new();
-    let mut chain = None;
-    for line in listing.lines() {
-        let words = words(line);
-        match (words.as_slice(), tables.last_mut(), chain) {
-            (["table", family, name, "{", ..], ..) => tables.push(Table {
-                name: format!("{family} {name}"),
-                ..Table::default()
-            }),
-            (["chain", name, "{", ..], ..) => chain = Some(*name),
-            (["}"], ..) => chain = None,
-            (["type", "filter", "hook", hook, ..], Some(table), Some(name)) => {
-                let hook = match *hook {
-                    "input" => Hook::Input,
-                    "forward" => Hook::Forward,
+#[derive(Deserialize)]
+struct Listing {
+    nftables: Vec<Object>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Object {
+    Chain {
+        family: String,
+        table: String,
+        name: String,
+        #[serde(rename = "type")]
+        kind: Option<String>,
+        hook: Option<String>,
+        policy: Option<String>,
+    },
+    Rule {
+        family: String,
+        table: String,
+        chain: String,
+        expr: Vec<Statement>,
+    },
+    #[serde(untagged)]
+    Other(IgnoredAny),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Statement {
+    Match {
+        op: String,
+        left: Field,
+        right: Values,
+    },
+    Vmap {
+        key: Field,
+        data: VerdictMap,
+    },
+    Accept,
+    Queue(IgnoredAny),
+    Drop,
+    Reject(IgnoredAny),
+    Return,
+    Jump {
+        target: String,
+    },
+    Goto {
+        target: String,
+    },
+    Counter(IgnoredAny),
+    Log(IgnoredAny),
+    #[serde(untagged)]
+    Other(IgnoredAny),
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum VerdictMap {
+    Anonymous { set: Vec<(Values, Statement)> },
+    Named(IgnoredAny),
+}
+
+/// The part of a packet that a rule compares.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Field {
+    Payload {
+        protocol: String,
+        field: String,
+    },
+    Meta {
+        key: String,
+    },
+    Ct {
+        key: String,
+    },
+    Concat(Vec<Self>),
+    #[serde(rename = "&")]
+    Masked(Box<Self>, IgnoredAny),
+    #[serde(untagged)]
+    Other(IgnoredAny),
+}
+
+/// What a field is compared with.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Values {
+    Set(Vec<Self>),
+    Range(Box<Self>, Box<Self>),
+    Prefix {
+        addr: String,
+    },
+    Elem {
+        val: Box<Self>,
+    },
+    #[serde(untagged)]
+    Text(String),
+    #[serde(untagged)]
+    Number(u64),
+    #[serde(untagged)]
+    Flags(Vec<Self>),
+    #[serde(untagged)]
+    Other(IgnoredAny),
+}
+
+/// Returns the tables that see IPv4 packets. Each listing is one line, and other lines are skipped.
+pub(super) fn parse(listings: &str) -> Vec<Table> {
+    let listings = listings.lines().flat_map(serde_json::from_str::<Listing>);
+    let mut tables = Vec::new();
+    for object in listings.flat_map(|listing| listing.nftables) {
+        match object {
+            Object::Chain {
+                family,
+                table,
+                name,
+                kind,
+                hook,
+                policy,
+            } => {
+                let hook = match (kind.as_deref(), hook.as_deref()) {
+                    (Some("filter"), Some("input")) => Hook::Input,
+                    (Some("filter"), Some("forward")) => Hook::Forward,
                     _ => continue,
                 };
-                table.base_chains.push(BaseChain {
-                    name: name.to_owned(),
-                    hook,
-                    drops_by_default: line.contains("policy drop;"),
-                });
+                let table = table_named(&mut tables, format!("{family} {table}"));
+                // iptables names its chains in upper case. Others were written with `nft`.
+                if table.name != "ip filter" || name != name.to_uppercase() {
+                    table.base_chains.push(BaseChain {
+                        name,
+                        hook,
+                        drops_by_default: policy.as_deref() == Some("drop"),
+                    });
+                }
             }
-            (words, Some(table), Some(name)) => {
-                let chain = table.chains.entry(name.to_owned()).or_default();
-                chain.extend(rules(words));
+            Object::Rule {
+                family,
+                table,
+                chain,
+                expr,
+            } => {
+                let table = table_named(&mut tables, format!("{family} {table}"));
+                table.chains.entry(chain).or_default().extend(rules(&expr));
             }
-            _ => {}
+            Object::Other(_) => {}
         }
-    }
-    for table in tables.iter_mut().filter(|it| it.name == "ip filter") {
-        // iptables names its chains in upper case. Others were written with `nft`.
-        table
-            .base_chains
-            .retain(|it| it.name != it.name.to_uppercase());
     }
     tables.retain(|table| {
         let sees_ipv4 = table.name.starts_with("ip ") || table.name.starts_with("inet ");
@@ -50,109 +164,136 @@ pub(super) fn parse(listing: &str) -> Vec<Table> {
     tables
 }
 
-/// Parses one line. A verdict map yields one rule for each of its elements.
-fn rules(words: &[&str]) -> Vec<Rule> {
-    let Some(position) = words.iter().position(|it| *it == "vmap") else {
-        return Vec::from_iter(rule(words));
-    };
-    let (key, map) = words.split_at(position);
-    let [_, "{", elements @ ..] = map else {
-        // The elements of a named map are not listed, and any of them may accept.
-        return Vec::from_iter(rule(&[key, &["@", "accept"]].concat()));
-    };
-    let elements = elements.split_inclusive(|word| word.ends_with(','));
-    let rules = elements.filter_map(|element| {
-        let element = element.iter().filter(|word| **word != ":");
-        let element = element.map(|word| word.trim_end_matches(','));
-        rule(&Vec::from_iter(key.iter().copied().chain(element)))
+fn table_named(tables: &mut Vec<Table>, name: String) -> &mut Table {
+    let position = tables.iter().position(|table| table.name == name);
+    let position = position.unwrap_or_else(|| {
+        tables.push(Table {
+            name,
+            ..Table::default()
+        });
+        tables.len() - 1
     });
-    rules.collect()
+    &mut tables[position]
 }
 
-/// Returns `None` for a rule without a verdict.
-fn rule<'a>(mut words: &'a [&'a str]) -> Option<Rule> {
+/// Converts one rule. A verdict map yields a rule for each element, and a rule without a verdict none.
+fn rules(statements: &[Statement]) -> Vec<Rule> {
     let mut conditions = Vec::new();
-    let verdict = loop {
-        words = match words {
-            [] => return None,
-            ["accept" | "queue", ..] => break Verdict::Accept,
-            ["drop" | "reject", ..] => break Verdict::Drop,
-            ["return", ..] => break Verdict::Return,
-            ["jump", chain, ..] => break Verdict::Jump((*chain).to_owned()),
-            ["goto", chain, ..] => break Verdict::Goto((*chain).to_owned()),
-            ["counter", "packets", _, "bytes", _, rest @ ..]
-            | ["prefix" | "level", _, rest @ ..]
-            | ["counter" | "log" | "meta", rest @ ..] => rest,
-            _ => parse_match(words, &mut conditions),
-        };
-    };
-    Some(Rule {
-        conditions,
-        verdict,
-    })
-}
-
-/// Adds the conditions of the match at the start of `words`, and returns the remaining words.
-fn parse_match<'a>(words: &'a [&'a str], conditions: &mut Vec<Condition>) -> &'a [&'a str] {
-    type ValueParser = fn(&[&str]) -> Condition;
-    fn owned(values: &[&str]) -> Vec<String> {
-        values.iter().map(|it| (*it).to_owned()).collect()
+    for statement in statements {
+        if let Some(verdict) = statement.verdict() {
+            return vec![Rule {
+                conditions,
+                verdict,
+            }];
+        }
+        match statement {
+            Statement::Match { op, left, right } => conditions.extend(left.conditions(op, right)),
+            Statement::Vmap { key, data } => return data.rules(key, &conditions),
+            Statement::Counter(_) | Statement::Log(_) => {}
+            _ => conditions.push(Condition::Constant(Match::Maybe)),
+        }
     }
-    let (parse, rest): (ValueParser, _) = match words {
-        [protocol @ ("tcp" | "udp" | "sctp"), field, rest @ ..] => {
-            conditions.push(Condition::Protocol(owned(&[protocol])));
-            if *field != "dport" {
-                conditions.push(Condition::Constant(Match::Maybe));
-                return rest;
-            }
-            (Condition::ports, rest)
-        }
-        ["th", "dport", rest @ ..] => (Condition::ports, rest),
-        ["l4proto", rest @ ..] | ["ip", "protocol", rest @ ..] => {
-            (|values| Condition::Protocol(owned(values)), rest)
-        }
-        ["iif" | "iifname" | "oif" | "oifname", rest @ ..] => {
-            (|values| Condition::Interface(owned(values)), rest)
-        }
-        ["ip", "saddr" | "daddr", rest @ ..] => (Condition::addresses, rest),
-        ["ct", "state" | "status", rest @ ..] => (Condition::states, rest),
-        ["nfproto", "ipv4", rest @ ..] => return rest,
-        ["nfproto", "ipv6", rest @ ..]
-        | ["ip6" | "icmp" | "icmpv6" | "igmp" | "esp" | "ah", rest @ ..] => {
-            conditions.push(Condition::Constant(Match::No));
-            return rest;
-        }
-        ["mark", rest @ ..] => {
-            conditions.push(Condition::Marked);
-            return rest;
-        }
-        _ => {
-            conditions.push(Condition::Constant(Match::Maybe));
-            return words.get(1..).unwrap_or_default();
-        }
-    };
-    let is_negated = rest.first() == Some(&"!=");
-    let (values, rest) = values(&rest[usize::from(is_negated)..]);
-    conditions.push(if values == ["."] {
-        // The start of a concatenation.
-        Condition::Constant(Match::Maybe)
-    } else {
-        parse(&values).negated_if(is_negated)
-    });
-    rest
+    Vec::new()
 }
 
-/// Splits a value, a list or an anonymous set from the words that follow it.
-fn values<'a>(words: &'a [&'a str]) -> (Vec<&'a str>, &'a [&'a str]) {
-    let length = match words.first() {
-        Some(&"{") => words
-            .iter()
-            .position(|it| *it == "}")
-            .map_or(words.len(), |end| end + 1),
-        first => usize::from(first.is_some()),
-    };
-    let (own, rest) = words.split_at(length);
-    let values = own.iter().flat_map(|word| word.split(','));
-    let values = values.filter(|it| !matches!(*it, "" | "{" | "}"));
-    (values.map(|it| it.trim_matches('"')).collect(), rest)
+impl Statement {
+    fn verdict(&self) -> Option<Verdict> {
+        Some(match self {
+            Self::Accept | Self::Queue(_) => Verdict::Accept,
+            Self::Drop | Self::Reject(_) => Verdict::Drop,
+            Self::Return => Verdict::Return,
+            Self::Jump { target } => Verdict::Jump(target.clone()),
+            Self::Goto { target } => Verdict::Goto(target.clone()),
+            _ => return None,
+        })
+    }
+}
+
+impl VerdictMap {
+    fn rules(&self, key: &Field, before: &[Condition]) -> Vec<Rule> {
+        let rule = |(values, statement): &(Values, Statement)| {
+            Some(Rule {
+                conditions: [before, &key.conditions("==", values)].concat(),
+                verdict: statement.verdict()?,
+            })
+        };
+        match self {
+            Self::Anonymous { set } => set.iter().filter_map(rule).collect(),
+            // Its elements are not listed, and any of them may accept.
+            Self::Named(_) => Vec::from_iter(rule(&(Values::Other(IgnoredAny), Statement::Accept))),
+        }
+    }
+}
+
+impl Field {
+    fn conditions(&self, operator: &str, values: &Values) -> Vec<Condition> {
+        let comparison = self.compare(operator, values);
+        let mut conditions = self.preconditions();
+        conditions.push(comparison.unwrap_or(Condition::Constant(Match::Maybe)));
+        conditions
+    }
+
+    /// Returns what must hold for a packet to have this field at all.
+    fn preconditions(&self) -> Vec<Condition> {
+        match self {
+            Self::Payload { protocol, .. } => match protocol.as_str() {
+                "tcp" | "udp" | "sctp" => vec![Condition::Protocol(vec![protocol.clone()])],
+                "ip6" | "icmp" | "icmpv6" | "igmp" | "esp" | "ah" => {
+                    vec![Condition::Constant(Match::No)]
+                }
+                _ => Vec::new(),
+            },
+            Self::Meta { key } | Self::Ct { key } if key == "mark" => vec![Condition::Marked],
+            Self::Concat(parts) => parts.iter().flat_map(Self::preconditions).collect(),
+            Self::Masked(field, _) => field.preconditions(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns `None` if the result is unknown.
+    fn compare(&self, operator: &str, values: &Values) -> Option<Condition> {
+        let is_negated = match operator {
+            "==" | "in" => false,
+            "!=" => true,
+            _ => return None,
+        };
+        let name = match self {
+            Self::Payload { protocol, field } => (protocol.as_str(), field.as_str()),
+            Self::Meta { key } => ("meta", key.as_str()),
+            Self::Ct { key } => ("ct", key.as_str()),
+            _ => return None,
+        };
+        let values = values.texts()?;
+        let texts = Vec::from_iter(values.iter().map(String::as_str));
+        let condition = match name {
+            ("tcp" | "udp" | "sctp" | "th", "dport") => Condition::ports(&texts),
+            ("meta", "l4proto") | ("ip", "protocol") => Condition::Protocol(values),
+            ("meta", "iif" | "iifname" | "oif" | "oifname") => Condition::Interface(values),
+            ("ip", "saddr" | "daddr") => Condition::addresses(&texts),
+            ("ct", "state" | "status") => Condition::states(&texts),
+            ("meta", "nfproto") if texts == ["ipv4"] => Condition::Constant(Match::Yes),
+            ("meta", "nfproto") if texts == ["ipv6"] => Condition::Constant(Match::No),
+            _ => return None,
+        };
+        Some(condition.negated_if(is_negated))
+    }
+}
+
+impl Values {
+    /// Returns the values as [`Condition`] reads them, or `None` if some are unknown, as in a named set.
+    fn texts(&self) -> Option<Vec<String>> {
+        let text = match self {
+            Self::Set(all) | Self::Flags(all) => {
+                let texts: Option<Vec<_>> = all.iter().map(Self::texts).collect();
+                return Some(texts?.concat());
+            }
+            Self::Elem { val } => return val.texts(),
+            Self::Range(first, last) => [first.texts()?, last.texts()?].concat().join("-"),
+            Self::Prefix { addr } => addr.clone(),
+            Self::Text(text) if !text.starts_with('@') => text.clone(),
+            Self::Number(number) => number.to_string(),
+            Self::Text(_) | Self::Other(_) => return None,
+        };
+        Some(vec![text])
+    }
 }

@@ -94,7 +94,7 @@ impl Condition {
         }
     }
 
-    /// Parses ports and ranges. Anything else, such as a named set, may hold any port.
+    /// Parses ports and ranges. Anything else may be any port.
     pub(super) fn ports(values: &[&str]) -> Self {
         let range = |text: &&str| {
             let (first, last) = text.split_once(['-', ':']).unwrap_or((text, text));
@@ -157,7 +157,6 @@ impl Condition {
 
 fn match_interface(pattern: &str, interface: Interface<'_>) -> Match {
     match interface {
-        _ if pattern.starts_with('@') => Match::Maybe,
         Interface::Named(name) => Match::of(match pattern.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
             None => name == pattern,
@@ -264,14 +263,4 @@ impl Table {
         known.insert(chain, exits);
         exits
     }
-}
-
-/// Splits a rule at spaces, except inside double quotes.
-pub(super) fn words(rule: &str) -> Vec<&str> {
-    let mut is_quoted = false;
-    let words = rule.split(|char: char| {
-        is_quoted ^= char == '"';
-        char.is_whitespace() && !is_quoted
-    });
-    words.filter(|word| !word.is_empty()).collect()
 }

@@ -1,3 +1,5 @@
+use test_support::nftables::Table;
+
 use super::*;
 
 const NODE_PORTS: [Port; 3] = [Port::udp(2377), Port::udp(2378), Port::udp(4789)];
@@ -12,12 +14,11 @@ fn commands(firewall: &HostFirewall, ports: &[Port]) -> Vec<String> {
 /// Returns a table whose input chain has `policy` and `rules`, which are separated by semicolons.
 fn nftables(policy: &str, rules: &str) -> HostFirewall {
     let rules = rules.replace(';', "\n");
-    let listing = format!(
-        "table inet site {{\nchain in {{\ntype filter hook input priority filter; policy {policy};\n\
-         ct state established,related accept\niif \"lo\" accept\n{rules}\n}}\n\
-         chain wan {{\ntcp dport 80 accept\n}}\n}}\n"
-    );
-    HostFirewall::parse("", &listing)
+    let rules = format!("ct state established,related accept\niif \"lo\" accept\n{rules}");
+    let table = Table::new("inet", "site")
+        .base_chain("in", "input", policy, &rules)
+        .chain("wan", "tcp dport 80 accept");
+    HostFirewall::parse("", &table.listing())
 }
 
 #[test]
@@ -58,10 +59,34 @@ fn nftables_rules_are_evaluated_for_protocol_and_port() {
             true,
         ),
         ("drop", "jump in", false),
+        ("drop", "tcp dport { 22 comment \"ssh\", 81 } accept", false),
+        ("drop", "tcp dport > 22 accept", true),
+        ("drop", "tcp dport vmap @verdicts", true),
+        (
+            "drop",
+            "udp dport . ip saddr { 80 . 192.0.2.1 } accept",
+            false,
+        ),
+        ("drop", "ip saddr 127.0.0.0/8 accept", false),
+        ("drop", "meta nfproto ipv6 accept", false),
+        ("drop", "meta mark & 0x00001000 == 0x00001000 accept", false),
+        ("accept", "meta nfproto ipv4 drop", false),
+        ("accept", "limit rate over 5/second drop", true),
+        ("accept", "fib saddr . iif oif missing drop", true),
     ] {
         let closed = nftables(policy, rules).closed_ports(&[Port::tcp(80)]);
         assert_eq!(closed.is_empty(), is_open, "policy {policy}: {rules}");
     }
+}
+
+#[test]
+fn unknown_objects_and_lines_hide_no_other_rules() {
+    let table = Table::new("inet", "site").base_chain("in", "input", "accept", "drop");
+    let listing = table
+        .listing()
+        .replacen('[', r#"[{"metainfo": {}}, {"set": {}}, "#, 1);
+    let firewall = HostFirewall::parse("", &format!("# Warning\n{listing}"));
+    assert!(firewall.active_frontend().is_some());
 }
 
 #[test]
@@ -117,13 +142,14 @@ fn iptables_chain_that_ends_in_a_drop_blocks_the_other_ports() {
 
 #[test]
 fn firewalld_zone_of_the_engine_does_not_open_ports() {
-    let listing = "table inet firewalld {\nchain filter_INPUT {\n\
-        type filter hook input priority filter + 10; policy accept;\n\
-        ct status dnat accept\njump zones\nreject with icmpx admin-prohibited\n}\n\
-        chain zones {\niifname \"docker0\" goto docker\ngoto public\n}\n\
-        chain docker {\naccept\n}\nchain public {\nudp dport 2377 accept\n}\n}\n";
+    let input = "ct status dnat accept\njump zones\nreject with icmpx admin-prohibited";
+    let table = Table::new("inet", "firewalld")
+        .base_chain("filter_INPUT", "input", "accept", input)
+        .chain("zones", "iifname \"docker0\" goto docker\ngoto public")
+        .chain("docker", "accept")
+        .chain("public", "udp dport 2377 accept");
     assert_eq!(
-        commands(&HostFirewall::parse("", listing), &NODE_PORTS),
+        commands(&HostFirewall::parse("", &table.listing()), &NODE_PORTS),
         [
             "firewall-cmd --permanent --add-port=2378/udp --add-port=4789/udp && firewall-cmd --add-port=2378/udp --add-port=4789/udp"
         ]
@@ -134,16 +160,16 @@ fn firewalld_zone_of_the_engine_does_not_open_ports() {
 fn engine_and_swarmr_tables_are_ignored() {
     let iptables = "-P INPUT ACCEPT\n-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n";
     let dropping = |table: &str, chain: &str| {
-        format!(
-            "table {table} {{\nchain {chain} {{\ntype filter hook input priority 0; policy drop;\n}}\n}}\n"
-        )
+        Table::new("ip", table)
+            .base_chain(chain, "input", "drop", "")
+            .listing()
     };
-    let ignored = dropping("ip swarmr", "input") + &dropping("ip filter", "INPUT");
+    let ignored = dropping("swarmr", "input") + &dropping("filter", "INPUT");
     assert_eq!(
         HostFirewall::parse(iptables, &ignored).active_frontend(),
         None
     );
-    let native = HostFirewall::parse("", &dropping("ip filter", "input"));
+    let native = HostFirewall::parse("", &dropping("filter", "input"));
     assert!(native.active_frontend().is_some());
 }
 

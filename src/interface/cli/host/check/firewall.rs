@@ -41,15 +41,14 @@ pub(super) fn firewall(filters: &Filters) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use swarmr_net_core::host_firewall::HostFirewall;
+    use test_support::nftables::Table;
 
     use super::*;
 
     fn next_steps(rules: &str) -> Vec<String> {
-        let listing = format!(
-            "table inet filter {{\nchain in {{\ntype filter hook input priority filter; policy accept;\n{rules}\n}}\n}}\n"
-        );
+        let table = Table::new("inet", "filter").base_chain("in", "input", "accept", rules);
         let findings = firewall(&Filters {
-            rules: HostFirewall::parse("", &listing),
+            rules: HostFirewall::parse("", &table.listing()),
             ports: vec![2377, 2378, 4789],
             vxlan_port: Some(4789),
             reported: Vec::new(),

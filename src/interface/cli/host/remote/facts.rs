@@ -40,7 +40,7 @@ pub(crate) struct Facts {
     pub(super) default_zone: String,
     /// The output of `iptables -S`.
     pub(super) iptables: String,
-    /// The output of `nft list ruleset`.
+    /// The output of `nft -j list table`, with one line for each table.
     pub(super) nftables: String,
     /// `None` if no daemon runs.
     pub(crate) membership: Option<SwarmInfo>,

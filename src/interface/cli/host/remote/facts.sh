@@ -40,6 +40,6 @@ fi
 iptables -w 5 -S 2>/dev/null | prefix iptables
 # swarmr's own tables can be large, and filter nothing that matters here.
 nft list tables 2>/dev/null | grep -v ' swarmr' | while read -r _ family name; do
-    nft --terse list table "$family" "$name" 2>/dev/null | prefix nftables
+    nft -j --terse list table "$family" "$name" 2>/dev/null | prefix nftables
 done
 exit 0
