@@ -30,7 +30,7 @@ pub struct DaemonOptions {
     pub metrics: Option<SocketAddr>,
     /// The endpoint to which traces of cluster changes are exported.
     pub traces: Option<Target>,
-    /// `info`, or levels per module: `info,swarmr::api=debug`.
+    /// `info`, or levels per module: `info,swarmr_docker_api=debug`.
     pub log_level: String,
     pub log_format: LogFormat,
 }
