@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use golden::known;
-use swarmr::fuzzing::{self, again};
-use swarmr::message::join::{
-    AdmitReply, AdmitRequest, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
-};
-use swarmr::message::session::{ToAgent, ToManager};
-use swarmr::message::{control, image};
-use swarmr::state::{Command, Op};
 use swarmr_net::gossip::{DATAGRAM_BYTES, Gossip, MemberRings, NodeId, Output, Time, Timing};
 use swarmr_net::identity::requested_key;
+use swarmr_protocol::join::{
+    AdmitReply, AdmitRequest, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
+};
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::{control, image};
+use swarmr_state::encoding::round_trip::again;
+use swarmr_state::{Command, Op};
 
 use crate::{Target, target, texts};
 
@@ -34,7 +34,7 @@ pub(crate) const TARGETS: &[Target] = &[
     target("session-to-agent", again::<ToAgent>, || {
         known("sessions", "ToAgent-")
     }),
-    target("grpc-health", fuzzing::grpc_health, || {
+    target("grpc-health", swarmr_agent::fuzzing::grpc_health, || {
         vec![vec![0, 0, 0, 0, 2, 8, 1]]
     }),
     target("join-request", join_request, || {
@@ -97,17 +97,25 @@ pub(crate) const TARGETS: &[Target] = &[
         swarmr_net::fuzzing::data_plane_answer,
         || without_lengths(&["answer-"]),
     ),
-    target("build-request", fuzzing::build_request, || {
-        texts(&[
-            r#"{"Name":"hub:5000/web:2","Platform":"linux/arm/v7","Args":{"A":"1"},"Secrets":{"a":"Yg=="}}"#,
-        ])
-    }),
-    target("build-progress", fuzzing::build_progress, || {
-        texts(&["\n\x0e\n\x01a\x1a\x01b*\x02\x08\x012\x02\x08\x03\x1a\x07\n\x01a\"\x02c\n"])
-    }),
-    target("request-line", fuzzing::request_line, || {
-        texts(&["/v1.41/services/web%2F1?all=1&filters=%7B%22name%22%3A%5B%22a+b%22%5D%7D"])
-    }),
+    target(
+        "build-request",
+        swarmr_docker_api::fuzzing::build_request,
+        || {
+            texts(&[
+                r#"{"Name":"hub:5000/web:2","Platform":"linux/arm/v7","Args":{"A":"1"},"Secrets":{"a":"Yg=="}}"#,
+            ])
+        },
+    ),
+    target(
+        "build-progress",
+        swarmr_docker_api::fuzzing::build_progress,
+        || texts(&["\n\x0e\n\x01a\x1a\x01b*\x02\x08\x012\x02\x08\x03\x1a\x07\n\x01a\"\x02c\n"]),
+    ),
+    target(
+        "request-line",
+        swarmr_docker_api::fuzzing::request_line,
+        || texts(&["/v1.41/services/web%2F1?all=1&filters=%7B%22name%22%3A%5B%22a+b%22%5D%7D"]),
+    ),
     target(
         "firewall-rules",
         swarmr_net::fuzzing::firewall_rules,
@@ -115,9 +123,13 @@ pub(crate) const TARGETS: &[Target] = &[
             texts(&[
                 "-P INPUT DROP\n-N own\n-A INPUT ! -i lo -j own\n\
              -A own -p tcp -m multiport --dports 22,80:90 -m comment --comment \"a b\" -j ACCEPT\n",
-                "table inet a {\nchain in {\ntype filter hook input priority 0; policy drop;\n\
-             iifname vmap { \"lo\" : accept, \"eth0\" : jump b }\n}\n\
-             chain b {\ntcp dport != { 1-22, 80 } counter packets 0 bytes 0 reject\n}\n}\n",
+                concat!(
+                    r#"{"nftables":["#,
+                    r#"{"chain":{"family":"inet","table":"a","name":"b"}},"#,
+                    r#"{"chain":{"family":"inet","table":"a","name":"in","type":"filter","hook":"input","prio":0,"policy":"drop"}},"#,
+                    r#"{"rule":{"family":"inet","table":"a","chain":"b","expr":[{"match":{"op":"!=","left":{"payload":{"protocol":"tcp","field":"dport"}},"right":{"set":[{"range":[1,22]},80]}}},{"counter":{"packets":0,"bytes":0}},{"reject":{"type":"icmpx","expr":"port-unreachable"}}]}},"#,
+                    r#"{"rule":{"family":"inet","table":"a","chain":"in","expr":[{"vmap":{"key":{"meta":{"key":"iifname"}},"data":{"set":[["lo",{"accept":null}],["eth0",{"jump":{"target":"b"}}]]}}}]}}]}"#,
+                ),
             ])
         },
     ),
@@ -161,14 +173,14 @@ pub(crate) const TARGETS: &[Target] = &[
     target("route-passwords", swarmr_proxy::fuzzing::passwords, || {
         texts(&[&format!("# users\nann:$2y$05${}\n", "a".repeat(53))])
     }),
-    target("filters", fuzzing::filters, || {
+    target("filters", swarmr_docker_api::fuzzing::filters, || {
         texts(&[
             r#"{"name":["web"],"label":{"a=b":true}}"#,
             r#"{"up-to-date":[true,1]}"#,
         ])
     }),
-    target("body", fuzzing::body, bodies),
-    target("log", fuzzing::log, || {
+    target("body", swarmr_docker_api::fuzzing::body, bodies),
+    target("log", swarmr_docker_api::fuzzing::log, || {
         let line = "2026-11-23T00:00:00.000000001Z hello\n";
         let framed = [
             &[0, 1, 0, 0, 0, 0, 0, 0, line.len() as u8][..],
@@ -176,7 +188,7 @@ pub(crate) const TARGETS: &[Target] = &[
         ];
         vec![framed.concat(), [&b"\x01"[..], line.as_bytes()].concat()]
     }),
-    target("streams", fuzzing::streams, || {
+    target("streams", swarmr_cli::fuzzing::streams, || {
         vec![b"\x01\0\0\0\0\0\0\x02ok\x02\0\0\0\0\0\0\x03bad".to_vec()]
     }),
     target(
@@ -189,15 +201,23 @@ pub(crate) const TARGETS: &[Target] = &[
         swarmr_volume::fuzzing::message,
         swarmr_volume::fuzzing::messages,
     ),
-    target("image-archive", fuzzing::image_archive, archives),
-    target("image-description", fuzzing::image_description, || {
-        let digest = "ab".repeat(32);
-        texts(&[
-            r#"[{"Config":"blobs/sha256/ab","RepoTags":["a:1"],"Layers":["blobs/sha256/cd"]}]"#,
-            &format!(r#"{{"rootfs":{{"type":"layers","diff_ids":["sha256:{digest}"]}}}}"#),
-            &format!(r#"{{"manifests":[{{"digest":"sha256:{digest}","size":7}}]}}"#),
-        ])
-    }),
+    target(
+        "image-archive",
+        swarmr_agent::fuzzing::image_archive,
+        archives,
+    ),
+    target(
+        "image-description",
+        swarmr_agent::fuzzing::image_description,
+        || {
+            let digest = "ab".repeat(32);
+            texts(&[
+                r#"[{"Config":"blobs/sha256/ab","RepoTags":["a:1"],"Layers":["blobs/sha256/cd"]}]"#,
+                &format!(r#"{{"rootfs":{{"type":"layers","diff_ids":["sha256:{digest}"]}}}}"#),
+                &format!(r#"{{"manifests":[{{"digest":"sha256:{digest}","size":7}}]}}"#),
+            ])
+        },
+    ),
 ];
 
 /// Returns requests that append entries, send a snapshot chunk and query the read index.

@@ -86,7 +86,8 @@ pub fn fields(text: &str) -> Result<Vec<String>, ParseError> {
     }
 }
 
-/// Splits a command into words as a POSIX shell would, without expanding anything.
+/// Splits a command into words as a POSIX shell would, without expanding anything. `#` starts no
+/// comment, as in Compose.
 pub fn words(text: &str) -> Result<Vec<String>, ParseError> {
     let mut all = Vec::new();
     let mut word: Option<String> = None;
@@ -136,9 +137,6 @@ pub fn truth(what: &'static str, text: &str) -> Result<bool, ParseError> {
     }
 }
 
-#[deprecated(note = "use `PortRequest`")]
-pub type PortAsked = PortRequest;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,6 +168,7 @@ mod tests {
             ),
             (r"one\ word 'two words'", &["one word", "two words"]),
             ("''", &[""]),
+            ("join #chat\r\n", &["join", "#chat"]),
             (r#"a"b"'c'"#, &["abc"]),
         ];
         for (text, expected) in table {

@@ -238,9 +238,6 @@ impl fmt::Display for Shortage {
     }
 }
 
-#[deprecated(note = "use `DiskSpace`")]
-pub type Room = DiskSpace;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -121,7 +121,3 @@ impl NodeDescription {
         self.level().supports(feature)
     }
 }
-
-/// Deprecated name of [`ClusterVersion`].
-#[doc(hidden)]
-pub use self::ClusterVersion as Level;
