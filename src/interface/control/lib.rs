@@ -16,6 +16,7 @@ pub mod certificates;
 pub mod compute;
 pub mod coverage;
 pub mod daemon;
+pub mod destinations;
 pub mod drills;
 pub mod events;
 pub mod metrics;

@@ -7,8 +7,8 @@ use swarmr_api_types::{ErrorBody, ErrorCode};
 use swarmr_control::admission::AdmissionError;
 use swarmr_control::backups::{BackupError, BackupErrorKind};
 use swarmr_control::daemon::LifecycleError;
-use swarmr_control::request::WriteError;
 use swarmr_control::request::caller::Forbidden;
+use swarmr_control::request::{RequestError, WriteError};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_spec::budget::{ERROR_MESSAGE_BYTES, shorten};
 use swarmr_spec::validate::Problem;
@@ -136,6 +136,7 @@ impl From<AdmissionError> for ApiError {
 
 impl From<WriteError> for ApiError {
     fn from(error: WriteError) -> Self {
+        let message = error.with_advice();
         match error {
             WriteError::Forbidden(error) => error.into(),
             WriteError::Inadmissible(error) => error.into(),
@@ -144,8 +145,7 @@ impl From<WriteError> for ApiError {
                 let is_unknown = matches!(error, ProposeError::Unknown(_));
                 let mut error = Self::from(error);
                 if is_unknown {
-                    let hint = format!(". Run \"swarmr op {operation}\" to check its outcome");
-                    error.body.message.push_str(&hint);
+                    error.body.message = message;
                     error.body.operation = Some(operation);
                 }
                 error
@@ -280,10 +280,41 @@ impl From<Rejected> for ApiError {
     }
 }
 
+impl From<RequestError> for ApiError {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Invalid(message) => Self::bad_request(message),
+            RequestError::NotFound(message) => Self::new(StatusCode::NOT_FOUND, message),
+            RequestError::Conflict(message) => Self::new(StatusCode::CONFLICT, message),
+            RequestError::NodeUnreachable(message) => Self::engine_unreachable(message),
+            RequestError::Failed(message) => Self::new(StatusCode::INTERNAL_SERVER_ERROR, message),
+            RequestError::Backup { kind, message } => Self::of_backup(kind, message),
+            RequestError::Unavailable(error) => error.into(),
+            RequestError::Write(error) => error.into(),
+            RequestError::FrontEnd { status, body } => Self {
+                status,
+                body: *body,
+            },
+        }
+    }
+}
+
+impl From<ApiError> for RequestError {
+    fn from(ApiError { status, body }: ApiError) -> Self {
+        let body = Box::new(body);
+        Self::FrontEnd { status, body }
+    }
+}
+
 impl From<BackupError> for ApiError {
     fn from(error: BackupError) -> Self {
-        let message = error.to_string();
-        match error.kind() {
+        Self::of_backup(error.kind(), error.to_string())
+    }
+}
+
+impl ApiError {
+    fn of_backup(kind: BackupErrorKind, message: String) -> Self {
+        match kind {
             BackupErrorKind::Invalid => Self::bad_request(message),
             BackupErrorKind::NotFound => Self::new(StatusCode::NOT_FOUND, message),
             BackupErrorKind::Unavailable => Self::coded(

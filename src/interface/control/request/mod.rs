@@ -5,8 +5,10 @@
 //! errors carry no HTTP status, so each front end maps them to its own protocol.
 
 pub mod caller;
+mod checks;
 mod conditional;
 pub(crate) mod denials;
+mod error;
 pub mod idempotency;
 mod namespace_images;
 mod namespace_volumes;
@@ -29,6 +31,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::caller::{Caller, Forbidden};
+pub use self::error::RequestError;
 use self::idempotency::IdempotentWrite;
 use self::traces::Tracer;
 use self::visibility::RestrictedStates;

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use swarmr_access::{Denied, Policy};
-use swarmr_control::request::RequestContext;
 use swarmr_http_server::error::ApiError;
 use swarmr_protocol::status::Unavailable;
-use swarmr_spec::remote::ClientRole;
-use swarmr_state::{Command, Op, Reply, State};
+use swarmr_state::State;
 
 use super::Api;
 
@@ -19,32 +17,6 @@ pub(crate) struct PolicyState {
 }
 
 impl Api {
-    /// Runs `check` against the current state, unless the caller is an admin.
-    pub(crate) async fn check_policy(
-        &self,
-        check: impl FnOnce(&Policy<'_>) -> Result<(), Denied> + Send,
-    ) -> Result<(), ApiError> {
-        if self.caller.role() == ClientRole::Admin {
-            return Ok(());
-        }
-        let state = self.read_unrestricted().await?;
-        let policy = || self.caller.limit(Policy::new(&state));
-        Ok(self.caller.check(|| check(&policy()))?)
-    }
-
-    /// Checks that `op` would be accepted now, before slow work that precedes its proposal. `state` is
-    /// unrestricted.
-    pub(crate) fn try_out(&self, state: &State, op: &Op) -> Result<(), ApiError> {
-        self.authorize(op)?;
-        RequestContext::admit(op, state)?;
-        let at = state.to_steady_time(self.control.cluster_time(state));
-        let command = Command::new(at, op.clone());
-        match state.clone().apply(state.index() + 1, command) {
-            Reply::Rejected(rejected) => Err(self.conceal_rejection(rejected).into()),
-            _ => Ok(()),
-        }
-    }
-
     /// Reads the current state, or the local one without a quorum, because operators must be able to
     /// work with their containers during an outage.
     pub(crate) async fn policy_state(&self) -> PolicyState {

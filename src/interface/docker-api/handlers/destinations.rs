@@ -1,16 +1,17 @@
 //! Backup destinations, and the backups of the cluster's state that they hold.
 
 use hyper::StatusCode;
-use swarmr_api_types::destination::{StoredBackup, render};
+use swarmr_api_types::destination::render;
 use swarmr_control::backups::{self, Selector};
+use swarmr_control::destinations::{find, render_backup};
+use swarmr_control::volumes::operation;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
-use swarmr_state::State;
-use swarmr_state::objects::protection::{Destination, ProtectionChange};
+use swarmr_state::objects::protection::ProtectionChange;
 
-use super::volumes::protection::{operation, request};
+use super::volumes::protection::request;
 use crate::context::Api;
 use crate::{HandlerResult, admit};
 
@@ -70,27 +71,6 @@ pub(crate) async fn list_backups(api: &Api, name: &str) -> HandlerResult {
     let stored = backups::list(&find(&state, name)?.spec, None).await?;
     let rendered = stored.iter().map(|backup| render_backup(name, backup));
     reply::ok(&rendered.collect::<Vec<_>>())
-}
-
-pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Destination, ApiError> {
-    let destination = state.destination(name).ok_or_else(|| {
-        let message = format!(
-            "backup destination {name} not found; `swarmr backup destination ls` lists them"
-        );
-        ApiError::new(StatusCode::NOT_FOUND, message)
-    })?;
-    Ok(destination.as_ref())
-}
-
-pub(super) fn render_backup(destination: &str, backup: &backups::StoredBackup) -> StoredBackup {
-    StoredBackup {
-        id: backup.id.clone(),
-        destination: destination.to_owned(),
-        time: backup.time,
-        size: backup.size,
-        lineage: backup.lineage(),
-        node: backup.node.clone().unwrap_or_default(),
-    }
 }
 
 /// Reads the fields `ID` and `Time` of a request to restore.

@@ -74,7 +74,7 @@ pub(crate) async fn forward_to_engine(
     }
     if method == Method::DELETE
         && let Some(name) = decoded.strip_prefix("volumes/")
-        && volumes::deletion::remove_local(api, name).await?
+        && swarmr_control::volumes::deletion::remove_local(api, name).await?
     {
         return reply::empty(StatusCode::NO_CONTENT);
     }

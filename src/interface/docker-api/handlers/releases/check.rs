@@ -118,7 +118,8 @@ impl Checker<'_> {
         // The rest of the stack may hold a port, route or name that the rollback frees first.
         self.api
             .try_out(self.unrestricted, &op)
-            .or_else(|_| self.api.try_out(&self.without_rest_of_stack(&name), &op))
+            .or_else(|_| self.api.try_out(&self.without_rest_of_stack(&name), &op))?;
+        Ok(())
     }
 
     fn without_rest_of_stack(&self, service: &str) -> State {

@@ -22,7 +22,7 @@ use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
-use swarmr_control::{admission, compute};
+use swarmr_control::{admission, compute, volumes};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
@@ -37,7 +37,6 @@ use swarmr_state::{FindError, Op, RegistryAuth, Rejected, Service, State};
 
 pub(crate) use self::planning::{explain, explanation, plan};
 use super::images::{REGISTRY_AUTH, resolve_forced_update};
-use super::volumes;
 use crate::admit::AdmittedService;
 use crate::context::Api;
 use crate::http::lenient;

@@ -8,6 +8,7 @@ use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::route::service_action::Verb;
 use swarmr_control::compute;
 use swarmr_control::request::RequestContext;
+use swarmr_control::volumes;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -19,7 +20,6 @@ use super::{actions, change, mounts, new_service, reference_warnings, spec_after
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::images::resolve_forced_update;
-use crate::handlers::volumes;
 
 /// Explains why a service's tasks are pending.
 pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {

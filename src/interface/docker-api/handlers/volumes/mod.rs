@@ -6,8 +6,6 @@ pub(crate) mod coverage;
 pub(crate) mod deletion;
 pub(crate) mod protection;
 mod prune;
-mod siblings;
-mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +16,9 @@ use swarmr_api_types::route::filters;
 use swarmr_api_types::route::volume_action::Verb;
 use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
 use swarmr_control::compute;
+use swarmr_control::volumes::deletion::clear_move_target;
+use swarmr_control::volumes::moves::{check_binding, choose_target};
+use swarmr_control::volumes::requested_node;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
@@ -31,9 +32,7 @@ use crate::HandlerResult;
 use crate::context::Api;
 
 pub(crate) use prune::{ANONYMOUS_ONLY_SINCE, prune};
-pub(crate) use warnings::warnings;
 
-const NAME_BYTES_MAX: usize = 255;
 /// Nodes that are queried concurrently.
 const CONCURRENCY: usize = 32;
 
@@ -133,7 +132,7 @@ pub(crate) async fn change(
     verb: Verb,
 ) -> HandlerResult {
     let state = api.read().await?;
-    let action = match (verb, node(req, &state)?) {
+    let action = match (verb, requested_node(&state, req.query.get("node"))?) {
         (Verb::Bind, Some(node)) => {
             check_binding(&state, name, node, req.query.strict_flag("force")?)?;
             VolumeAction::Bind { node }
@@ -141,7 +140,7 @@ pub(crate) async fn change(
         (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
         (Verb::Move, Some(to)) => {
             if req.query.strict_flag("force")? {
-                deletion::clear_move_target(api, &state, name, to).await?;
+                clear_move_target(api, &state, name, to).await?;
             }
             choose_target(api, name, vec![to]).await?
         }
@@ -160,70 +159,4 @@ pub(crate) async fn change(
     let name = name.to_owned();
     api.propose(Op::ChangeVolume { name, action }).await?;
     reply::empty(StatusCode::OK)
-}
-
-/// Returns the move to the first of `candidates` on which the volume's tasks can run.
-async fn choose_target(
-    api: &Api,
-    name: &str,
-    candidates: Vec<NodeId>,
-) -> Result<VolumeAction, ApiError> {
-    let state = api.control.local_state();
-    let mut first_rejection = None;
-    for to in candidates {
-        let action = VolumeAction::Move { to };
-        // The refusal describes services, so the caller must be allowed to move their volume.
-        api.authorize(&Op::ChangeVolume {
-            name: name.to_owned(),
-            action,
-        })?;
-        match compute::dry_run(|| api.control.check_move(&state, name, to)).await {
-            Ok(()) => return Ok(action),
-            Err(rejection) => first_rejection = first_rejection.or(Some(rejection)),
-        }
-    }
-    Err(match first_rejection {
-        Some(rejection) => api.conceal_rejection(rejection).into(),
-        None => ApiError::bad_request("there is no node to move the volume to"),
-    })
-}
-
-/// Checks a request to bind a volume to `node`. A volume can be bound before it exists, which
-/// selects its node in advance. If the data is only on other nodes, binding requires `force`.
-fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result<(), ApiError> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    if name.len() > NAME_BYTES_MAX
-        || !name.starts_with(|it: char| it.is_ascii_alphanumeric())
-        || !name.bytes().all(is_allowed)
-    {
-        return Err(ApiError::bad_request(format!(
-            "invalid volume name: expected up to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-', starting with a letter or digit"
-        )));
-    }
-    let copies: Vec<NodeId> = state.volume_copies(name).collect();
-    let data = state.volume_node(name).or(copies.first().copied());
-    match data.filter(|data| *data != node && !copies.contains(&node) && !force) {
-        None => Ok(()),
-        Some(data) => {
-            let target = state.volume_host(name, node);
-            let data = state.volume_host(name, data);
-            let problem = format!(
-                "node {target} has no copy of it, and its data is on node {data}. Run `swarmr volume move {name} \
-                 {target}`, or give --force to start on an empty volume"
-            );
-            Err(Rejected::Volume {
-                name: name.to_owned(),
-                problem,
-            }
-            .into())
-        }
-    }
-}
-
-fn node(req: &BufferedRequest, state: &State) -> Result<Option<NodeId>, ApiError> {
-    let name = req.query.get("node").filter(|name| !name.is_empty());
-    Ok(name
-        .map(|name| state.find_node(name))
-        .transpose()?
-        .map(|node| node.id))
 }

@@ -1,33 +1,24 @@
 //! A volume's policies for replicas and backups, requests to update its replicas, and failovers.
 
 use std::str::FromStr;
-use std::time::Duration;
 
 use hyper::StatusCode;
 use swarmr_api_types::protection::{
     DEFAULT_SETTING, Requested, VolumeUpdate, render_applied_failover, render_failover,
 };
-use swarmr_control::compute;
-use swarmr_control::volumes::{refused, wait_for_report};
+use swarmr_control::volumes::{failover, operation, refused, requested_node, wait_for_report};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
-use swarmr_io::framing;
-use swarmr_protocol::volume::{ArchiveError, ArchiveMessage};
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::Setting;
 use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
-use swarmr_state::{Feature, Op, Reply, State};
-use tokio::time::{Instant, timeout_at};
+use swarmr_state::{Reply, State};
 
-use super::node;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::lenient;
-
-/// It leaves time for the failover itself within a client's deadline.
-const REPLICA_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     api.check_policy(|it| it.change_volume(name)).await?;
@@ -90,41 +81,6 @@ pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> H
     failover_response(&api.local_state(), name)
 }
 
-/// Refuses a failover to a replica that its holder finds damaged. Without an answer the failover goes
-/// ahead, because the volume may be down, and the promotion checks the replica again.
-async fn check_replica(
-    api: &Api,
-    state: &State,
-    name: &str,
-    plan: &FailoverPlan,
-    deadline: Instant,
-) -> Result<(), ApiError> {
-    let holder = state.node(plan.to);
-    if !holder.is_some_and(|node| node.description.supports(Feature::ReplicaChecks)) {
-        return Ok(());
-    }
-    let request = ArchiveMessage::CheckReplica {
-        volumes: plan.volumes.clone(),
-        snapshot_at: plan.snapshot_at,
-    };
-    let exchange = async {
-        let mut stream = api.control.reach_volumes(plan.to).await.ok()?;
-        framing::send(&mut stream, &request).await.ok()?;
-        framing::receive(&mut stream).await.ok()
-    };
-    let reply = timeout_at(deadline, exchange).await;
-    let Ok(Some(ArchiveMessage::Error(ArchiveError::Conflict(reason)))) = reply else {
-        return Ok(());
-    };
-    let problem = format!(
-        "its replica on node {} is unusable, because {reason}. If node {} still has the volume, `swarmr \
-         volume sync {name}` repairs the replica. Otherwise use another replica or a backup, if there is one",
-        state.volume_host(name, plan.to),
-        state.volume_host(name, plan.from),
-    );
-    Err(refused(name, problem).into())
-}
-
 /// Responds with the failover that was applied, whose replica may be newer than the planned one.
 pub(crate) fn failover_response(state: &State, name: &str) -> HandlerResult {
     let applied = render_applied_failover(name, state).ok_or_else(|| {
@@ -134,48 +90,15 @@ pub(crate) fn failover_response(state: &State, name: &str) -> HandlerResult {
     reply::ok(&applied)
 }
 
-/// Returns the failover to the requested node, or else to the newest intact replica on whose node the
-/// scheduler would run the tasks. `state` is unrestricted.
 async fn choose_replica(
     api: &Api,
     req: &BufferedRequest,
     state: &State,
     name: &str,
 ) -> Result<FailoverPlan, ApiError> {
-    let requested = node(req, state)?;
+    let requested = requested_node(state, req.query.get("node"))?;
     let force = req.query.strict_flag("force")?;
-    let first = state.failover_plan(name, requested, force);
-    let first = first.map_err(|rejection| api.conceal_rejection(rejection))?;
-    // The plan and the refusal describe the whole group, so the caller must be allowed to change it.
-    api.authorize(&operation(ProtectionChange::Failover {
-        name: name.to_owned(),
-        node: first.to,
-        snapshot_at: first.snapshot_at,
-        force,
-    }))?;
-    let deadline = Instant::now() + REPLICA_CHECK_TIMEOUT;
-    let check = async |plan: &FailoverPlan| {
-        let placed = compute::dry_run(|| api.control.check_failover(state, plan)).await;
-        placed.map_err(|rejection| api.conceal_rejection(rejection))?;
-        check_replica(api, state, name, plan, deadline).await
-    };
-    let Err(refusal) = check(&first).await else {
-        return Ok(first);
-    };
-    let protection = state.protection(name).filter(|_| requested.is_none());
-    let mut others: Vec<FailoverPlan> = protection
-        .into_iter()
-        .flat_map(|it| it.replicas.keys())
-        .filter(|node| **node != first.to)
-        .filter_map(|node| state.failover_plan(name, Some(*node), force).ok())
-        .collect();
-    others.sort_by_key(|plan| std::cmp::Reverse(plan.snapshot_at));
-    for plan in others {
-        if check(&plan).await.is_ok() {
-            return Ok(plan);
-        }
-    }
-    Err(refusal)
+    Ok(failover::choose_replica(api, state, name, requested, force).await?)
 }
 
 /// Proposes a request for a backup or a sync, and responds with its ID.
@@ -197,8 +120,4 @@ pub(crate) fn requested_response(version: Option<u64>) -> HandlerResult {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     })?;
     reply::ok(&Requested { id })
-}
-
-pub(in crate::handlers) fn operation(change: ProtectionChange) -> Op {
-    Op::ChangeProtection(Box::new(change))
 }

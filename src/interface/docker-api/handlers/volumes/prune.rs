@@ -8,13 +8,13 @@ use hyper::Method;
 use hyper::header::HeaderMap;
 use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
+use swarmr_control::volumes::deletion::remove_local;
 use swarmr_http_server::filters::{Filters, has_label};
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::service::Labels;
 
-use super::deletion::remove_local;
 use crate::HandlerResult;
 use crate::context::Api;
 

@@ -13,15 +13,15 @@ pub(super) async fn change(
 ) -> Result<(), ApiError> {
     let name = path.get(1..).unwrap_or_default().join("/");
     if is_removal {
-        return api.check_policy(|it| it.change_image(&name)).await;
+        return Ok(api.check_policy(|it| it.change_image(&name)).await?);
     }
     if name == "load" {
-        return api.check_policy(|it| it.load_images()).await;
+        return Ok(api.check_policy(|it| it.load_images()).await?);
     }
     api.caller
         .check(|| swarmr_access::import_source(query.all("fromSrc")))?;
     match new_name(query)? {
-        Some(name) => api.check_policy(|it| it.change_image(&name)).await,
+        Some(name) => Ok(api.check_policy(|it| it.change_image(&name)).await?),
         None => Ok(()),
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn prune(api: &Api, version: ApiVersion, query: &Query) -> Resu
     let includes_named = version < ANONYMOUS_ONLY_SINCE
         || Filters::read(query.get("filters"))?.flag("all")? == Some(true);
     match api.here().filter(|_| includes_named) {
-        Some(here) => api.check_policy(|it| it.prune_volumes(here)).await,
+        Some(here) => Ok(api.check_policy(|it| it.prune_volumes(here)).await?),
         None => Ok(()),
     }
 }

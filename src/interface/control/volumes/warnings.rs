@@ -11,7 +11,7 @@ use swarmr_state::objects::volume::{Affinity, VolumeUse};
 /// warning for every slot.
 const WARNINGS_MAX: usize = 5;
 
-pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<String> {
+pub fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<String> {
     let uses: Vec<VolumeUse> = state.slot_volumes(id, spec).into_iter().flatten().collect();
     let mut seen = BTreeSet::new();
     let distinct = uses.iter().filter(|used| seen.insert(&used.name));

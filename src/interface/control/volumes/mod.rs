@@ -1,13 +1,29 @@
-//! The removal of volumes' data from their nodes.
+//! Operations on the volumes of all nodes, which involve both the cluster's state and the nodes' data.
+//!
+//! `moves`, `failover` and `deletion` check and carry out the requests of those names. A backup or a
+//! restore is a `transfer`, on the node that `locate` chooses. It stops the volume's `users`, and
+//! `backups` starts one from a destination.
+
+pub mod backups;
+pub mod deletion;
+pub mod failover;
+mod locate;
+pub mod moves;
+mod siblings;
+pub mod transfer;
+mod users;
+mod warnings;
 
 use std::time::Duration;
 
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
-use swarmr_state::{Feature, Rejected, State};
-
+use swarmr_state::objects::protection::ProtectionChange;
+use swarmr_state::objects::volume::VolumeAction;
+use swarmr_state::{Feature, FindError, Op, Rejected, State};
 use tokio::time::timeout;
 
+pub use self::warnings::warnings;
 use crate::request::RequestContext;
 
 /// How long a request waits for a node's new list of volumes to be replicated.
@@ -71,4 +87,19 @@ pub async fn wait_for_report(api: &RequestContext, is_reported: impl Fn(&State) 
     let mut states = api.control.watch_state();
     let reported = async { drop(states.wait_for(|state| is_reported(state)).await) };
     let _ = timeout(REPORT_TIMEOUT, reported).await;
+}
+
+pub fn change(name: &str, action: VolumeAction) -> Op {
+    let name = name.to_owned();
+    Op::ChangeVolume { name, action }
+}
+
+pub fn operation(change: ProtectionChange) -> Op {
+    Op::ChangeProtection(Box::new(change))
+}
+
+/// Finds the node that a request names. An empty name is none.
+pub fn requested_node(state: &State, name: Option<&str>) -> Result<Option<NodeId>, FindError> {
+    let name = name.filter(|name| !name.is_empty());
+    name.map(|name| Ok(state.find_node(name)?.id)).transpose()
 }

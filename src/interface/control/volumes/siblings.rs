@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_control::volumes::refused;
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::{Service, State};
 
-use super::archive::stays_finished_after_restore;
+use super::refused;
+use super::users::stays_finished_after_restore;
+use crate::request::RequestError;
 
 /// The last words in the names of directories with a write-ahead log, as in `pg_wal` or `mysql-redo`.
 const LOG_NAMES: [&str; 8] = [
@@ -30,7 +30,7 @@ pub(super) fn check_siblings(
     name: &str,
     node: NodeId,
     backup_at: Option<Timestamp>,
-) -> Result<Option<String>, ApiError> {
+) -> Result<Option<String>, RequestError> {
     // Lost volumes are restored one after the other, and their tasks wait for the last.
     if state.volume_node(name) != Some(node) || state.is_volume_lost(name) {
         return Ok(None);
