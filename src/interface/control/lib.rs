@@ -7,7 +7,8 @@
 //!
 //! `admission` has the checks that need the cluster's state, and `status` finds problems and raises
 //! alerts. `events`, `webhooks` and `metrics` report, `certificates` obtains those of routes,
-//! `backups` uses the backup destinations, and `background` starts their loops.
+//! `backups` uses the backup destinations, and `background` starts their loops. `releases` plans the
+//! releases of stacks, and `volumes` operates on volumes.
 
 pub mod admission;
 mod background;
@@ -19,9 +20,12 @@ pub mod daemon;
 pub mod destinations;
 pub mod drills;
 pub mod events;
+pub mod files;
 pub mod metrics;
 pub mod node_metrics;
 pub mod one_off;
+pub mod references;
+pub mod releases;
 pub mod request;
 pub mod routes;
 pub mod status;

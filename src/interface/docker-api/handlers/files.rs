@@ -7,37 +7,27 @@ use serde::Serialize;
 use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::{Created, Renewed};
+use swarmr_control::files::FileObject;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_spec::file::FileId;
-use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
-use swarmr_state::{File, FileSpec, FindError, Op, State};
+use swarmr_spec::{ConfigSpec, SecretSpec};
+use swarmr_state::{File, State};
 
 use crate::context::Api;
 use crate::{HandlerResult, admit};
 
-/// The differences between secrets and configs.
-pub(crate) trait FileResource:
-    FileSpec<Id: Send + Sync> + Sized + Send + Sync + 'static
-{
+/// How the API decodes and shows secrets and configs.
+pub(crate) trait FileResource: FileObject {
     type Rendered: Serialize;
-    fn id(bits: u128) -> Self::Id;
-    fn renamed(&self, name: &str) -> Self;
-    fn newest(state: &State) -> Vec<Arc<File<Self>>>;
-    fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError>;
     fn to_wire(file: &File<Self>) -> Self::Rendered;
 
     /// Decodes and validates a new spec, and returns it with its warnings.
     fn admit_new(body: &[u8]) -> Result<(Self, Vec<String>), ApiError>;
     /// Decodes an update of the labels. Omitted fields keep their values.
     fn admit_update(body: &[u8], previous: &Self) -> Result<Self, ApiError>;
-
-    fn create(id: Self::Id, spec: Box<Self>) -> Op;
-    fn update(id: Self::Id, version: u64, spec: Box<Self>) -> Op;
-    fn renew(previous: Self::Id, version: u64, id: Self::Id, spec: Box<Self>) -> Op;
-    fn remove(id: Self::Id) -> Op;
 }
 
 pub(crate) async fn list<S: FileResource>(api: &Api, req: &BufferedRequest) -> HandlerResult {
@@ -136,22 +126,7 @@ fn fits<S: FileResource>(file: &File<S>, filters: &Filters) -> bool {
 
 impl FileResource for ConfigSpec {
     type Rendered = wire::Config;
-    fn id(bits: u128) -> ConfigId {
-        ConfigId::from_bits(bits)
-    }
-    fn renamed(&self, name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            ..self.clone()
-        }
-    }
 
-    fn newest(state: &State) -> Vec<Arc<File<Self>>> {
-        state.configs().cloned().collect()
-    }
-    fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
-        state.find_config(name).map(AsRef::as_ref)
-    }
     fn to_wire(file: &File<Self>) -> wire::Config {
         wire::file::config(file)
     }
@@ -161,43 +136,11 @@ impl FileResource for ConfigSpec {
     fn admit_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
         admit::config_update(body, previous)
     }
-    fn create(id: ConfigId, spec: Box<Self>) -> Op {
-        Op::CreateConfig { id, spec }
-    }
-    fn update(id: ConfigId, version: u64, spec: Box<Self>) -> Op {
-        Op::UpdateConfig { id, version, spec }
-    }
-    fn renew(former: ConfigId, version: u64, id: ConfigId, spec: Box<Self>) -> Op {
-        Op::RenewConfig {
-            former,
-            version,
-            id,
-            spec,
-        }
-    }
-    fn remove(id: ConfigId) -> Op {
-        Op::RemoveConfig { id }
-    }
 }
 
 impl FileResource for SecretSpec {
     type Rendered = wire::Secret;
-    fn id(bits: u128) -> SecretId {
-        SecretId::from_bits(bits)
-    }
-    fn renamed(&self, name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            ..self.clone()
-        }
-    }
 
-    fn newest(state: &State) -> Vec<Arc<File<Self>>> {
-        state.secrets().cloned().collect()
-    }
-    fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
-        state.find_secret(name).map(AsRef::as_ref)
-    }
     fn to_wire(file: &File<Self>) -> wire::Secret {
         wire::file::secret(file)
     }
@@ -206,22 +149,5 @@ impl FileResource for SecretSpec {
     }
     fn admit_update(body: &[u8], previous: &Self) -> Result<Self, ApiError> {
         admit::secret_update(body, previous)
-    }
-    fn create(id: SecretId, spec: Box<Self>) -> Op {
-        Op::CreateSecret { id, spec }
-    }
-    fn update(id: SecretId, version: u64, spec: Box<Self>) -> Op {
-        Op::UpdateSecret { id, version, spec }
-    }
-    fn renew(former: SecretId, version: u64, id: SecretId, spec: Box<Self>) -> Op {
-        Op::RenewSecret {
-            former,
-            version,
-            id,
-            spec,
-        }
-    }
-    fn remove(id: SecretId) -> Op {
-        Op::RemoveSecret { id }
     }
 }

@@ -2,6 +2,7 @@
 
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::{namespace, network_policy, selector};
+use swarmr_control::references::resolve_selector_network;
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::namespace::{NamespaceSpec, QuotaResource};
 use swarmr_spec::network_policy::NetworkPolicySpec;
@@ -10,7 +11,7 @@ use swarmr_spec::service::Labels;
 use swarmr_spec::validate::{
     Problem, validate_namespace, validate_network_policy, validate_selector_service,
 };
-use swarmr_state::{AnyNetwork, Op, State, Task};
+use swarmr_state::{Op, State, Task};
 
 use super::ObjectSpec;
 
@@ -94,27 +95,15 @@ impl ObjectSpec for SelectorServiceSpec {
     }
 
     fn resolve(&mut self, state: &State) -> Result<Vec<String>, ApiError> {
-        let found = state.find_any_network(&self.network)?;
-        let network = match &*found {
-            AnyNetwork::Overlay(network) if !network.spec.ingress => network,
-            _ => {
-                return Err(ApiError::bad_request(format!(
-                    "selector service {} cannot use network {}: it needs an overlay network other than the \
-                     ingress network",
-                    self.name,
-                    found.name()
-                )));
-            }
-        };
-        self.network = network.id.to_string();
+        let (network, network_name) = resolve_selector_network(self, state)?;
         let is_member = |task: &Task| {
-            task.is_serving() && task.attachments.iter().any(|it| it.network == network.id)
+            task.is_serving() && task.attachments.iter().any(|it| it.network == network)
         };
         let has_member = selected(state, &self.name, &self.selector).any(is_member);
         let warning = (!has_member && !self.publish_not_ready).then(|| {
             format!(
                 "no ready task on network {} matches the selector {}, so connections to {} fail until one does",
-                network.name(),
+                network_name,
                 self.selector,
                 self.name
             )

@@ -8,6 +8,7 @@ use swarmr_api_types::ErrorCode;
 use swarmr_api_types::release as wire;
 use swarmr_api_types::release_plan::{ReleasePlan, Rotation, StackStatus};
 use swarmr_control::compute;
+use swarmr_control::releases::{Planned, Planner};
 use swarmr_control::request::WriteError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
@@ -17,11 +18,11 @@ use swarmr_spec::{ConfigSpec, SecretSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
 use swarmr_state::{Feature, Op, Reply, State};
 
-use super::plan::{Planned, Planner};
-use super::request::Request;
+use super::request::{DockerValidator, Request};
 use super::{created_response, find, require_services, rollback_problems};
 use crate::HandlerResult;
 use crate::context::Api;
+use crate::handlers::files::admit_renewal;
 use crate::handlers::services::{auth_port, mounts};
 
 /// Number of services whose bind mounts are looked up concurrently.
@@ -135,13 +136,18 @@ fn plan(api: &Api, state: &State, stack: &str, request: &Request) -> Result<Plan
     if request.options.after.is_some_and(|it| it != newest) {
         return Err(changed_since_plan(stack));
     }
-    let planner = Planner::new(api, state, stack, &request.options);
-    match (&request.stack, &request.rotation) {
-        (Some(desired), _) => planner.deployment(desired),
-        (None, Some(Rotation::Secret(body))) => planner.rotation::<SecretSpec>(body),
-        (None, Some(Rotation::Config(body))) => planner.rotation::<ConfigSpec>(body),
+    let planner = Planner::new(api, &DockerValidator, state, stack, &request.options);
+    let planned = match (&request.stack, &request.rotation) {
+        (Some(desired), _) => planner.deployment(desired.decode()?),
+        (None, Some(Rotation::Secret(body))) => {
+            planner.rotation(admit_renewal::<SecretSpec>(body.to_string().as_bytes())?)
+        }
+        (None, Some(Rotation::Config(body))) => {
+            planner.rotation(admit_renewal::<ConfigSpec>(body.to_string().as_bytes())?)
+        }
         (None, None) => planner.rollback(rollback_target(api, state, stack, request)?),
-    }
+    };
+    Ok(planned?)
 }
 
 /// By default it is the last release that succeeded before the newest. If the newest one succeeded, and a
@@ -173,14 +179,15 @@ fn rollback_target<'a>(
     let has_succeeded =
         |it: &Release| state.release_outcome(it, now).status == ReleaseStatus::Succeeded;
     if has_succeeded(newest)
-        && Planner::new(api, state, stack, &request.options).differs_from(newest)
+        && Planner::new(api, &DockerValidator, state, stack, &request.options).differs_from(newest)
     {
         return Ok(newest);
     }
     if let Some(previous) = releases.last()
         && has_succeeded(newest)
         && has_succeeded(previous)
-        && !Planner::new(api, state, stack, &request.options).differs_from(previous)
+        && !Planner::new(api, &DockerValidator, state, stack, &request.options)
+            .differs_from(previous)
     {
         return Err(not_found(format!(
             "release {} of stack {stack} has the same services as release {}, so a rollback would change nothing; \

@@ -2,7 +2,6 @@
 
 mod apply;
 mod check;
-mod plan;
 mod request;
 
 use std::sync::Arc;

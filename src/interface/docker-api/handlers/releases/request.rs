@@ -6,13 +6,22 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarmr_api_types::NetworkCreate;
+use swarmr_api_types::release::ReleaseSpecs;
 use swarmr_api_types::release_plan::{ReleaseOptions, Rotation};
 use swarmr_control::admission::limits::CLUSTER;
+use swarmr_control::releases::{Deployment, FileEntry, Validator};
+use swarmr_control::request::RequestError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request::MAX_BYTES;
-use swarmr_spec::Nanos;
 use swarmr_spec::json_size::JsonSize;
+use swarmr_spec::{Nanos, NetworkId, ServiceSpec};
+use swarmr_state::Op;
 
+use crate::admit;
+use crate::handlers::files::FileResource;
+use crate::handlers::networks;
+use crate::handlers::services::decode_login;
 use crate::http::lenient;
 
 #[derive(Default, Deserialize)]
@@ -37,6 +46,13 @@ pub(super) struct RawStack {
     pub(super) network_policies: Vec<Value>,
     pub(super) registry_auth: BTreeMap<String, String>,
     pub(super) source: Option<Value>,
+}
+
+/// The entry of an object that must exist.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct External {
+    name: String,
 }
 
 impl Request {
@@ -77,6 +93,30 @@ impl Request {
 }
 
 impl RawStack {
+    pub(super) fn decode(&self) -> Result<Deployment, ApiError> {
+        let specs = ReleaseSpecs {
+            services: decode_all(&self.services)?,
+            selector_services: decode_all(&self.selector_services)?,
+            network_policies: decode_all(&self.network_policies)?,
+        };
+        let logins = specs.services.iter().filter_map(|spec| {
+            let image = &spec.task_template.container_spec.image;
+            let login = decode_login(self.registry_auth.get(&spec.name)?, image)?;
+            Some((spec.name.clone(), login))
+        });
+        Ok(Deployment {
+            logins: logins.collect(),
+            specs,
+            networks: decode_all(&self.networks)?,
+            secrets: decode_files(&self.secrets)?,
+            configs: decode_files(&self.configs)?,
+            disabled_services: self.disabled_services.clone(),
+            source: decode_all(self.source.as_slice())?
+                .pop()
+                .unwrap_or_default(),
+        })
+    }
+
     fn check_size(&self) -> Result<(), ApiError> {
         let lists = [
             &self.networks,
@@ -101,9 +141,42 @@ impl RawStack {
     }
 }
 
-pub(super) fn decode_all<T: DeserializeOwned>(objects: &[Value]) -> Result<Vec<T>, ApiError> {
+fn decode_all<T: DeserializeOwned>(objects: &[Value]) -> Result<Vec<T>, ApiError> {
     objects
         .iter()
         .map(|it| lenient::read(it.to_string().as_bytes()))
         .collect()
+}
+
+fn decode_files<S: FileResource>(entries: &[Value]) -> Result<Vec<FileEntry<S>>, ApiError> {
+    let decode = |entry: &Value| {
+        if let Ok(External { name }) = External::deserialize(entry) {
+            return Ok(FileEntry::External(name));
+        }
+        let (spec, warnings) = S::admit_new(entry.to_string().as_bytes())?;
+        Ok(FileEntry::Defined { spec, warnings })
+    };
+    entries.iter().map(decode).collect()
+}
+
+/// Checks the objects of a release as Docker's endpoints would.
+#[derive(Debug)]
+pub(super) struct DockerValidator;
+
+impl Validator for DockerValidator {
+    fn service(
+        &self,
+        spec: &ServiceSpec,
+        stored: Option<&ServiceSpec>,
+    ) -> Result<(ServiceSpec, Vec<String>), RequestError> {
+        let sent = lenient::parse(&serde_json::to_vec(spec).unwrap_or_default())?;
+        let admitted = admit::service(sent, stored)?;
+        Ok((admitted.spec, admitted.warnings))
+    }
+
+    fn network(&self, id: NetworkId, create: NetworkCreate) -> Result<Op, RequestError> {
+        // The Compose loader reports the same warnings with their lines.
+        let (op, _) = networks::creation(id, create)?;
+        Ok(op)
+    }
 }

@@ -22,6 +22,7 @@ use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
+use swarmr_control::references::reference_warnings;
 use swarmr_control::{admission, compute, volumes};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
@@ -202,34 +203,6 @@ fn is_workload_update(req: &BufferedRequest, service: &Service) -> bool {
 fn image_warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     let images = spec.containers().map(|it| &it.spec.image);
     images.flat_map(|it| api.image_warnings.take(it)).collect()
-}
-
-/// Returns warnings about the objects that a spec refers to.
-pub(crate) fn reference_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for reference in swarmr_control::status::missing_references(state, spec) {
-        warnings.push(format!(
-            "{reference} does not exist yet: the service's tasks wait until it is created"
-        ));
-    }
-    for attachment in spec
-        .networks()
-        .iter()
-        .filter(|it| !it.driver_opts.is_empty())
-    {
-        if let Some(overlay) = attachment
-            .target
-            .parse()
-            .ok()
-            .and_then(|id| state.network(id))
-        {
-            warnings.push(format!(
-                "TaskTemplate.Networks.DriverOpts: they have no effect on the overlay network {}",
-                overlay.name()
-            ));
-        }
-    }
-    warnings
 }
 
 /// Decodes the requested change, a new spec or a rollback, and returns it with the warnings about the body.

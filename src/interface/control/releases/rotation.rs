@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::references::files_of;
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::{SecretSpec, ServiceSpec};
 use swarmr_state::Service;
@@ -13,15 +11,12 @@ use swarmr_state::objects::release::{Release, ReleaseOrigin};
 
 use super::services::update;
 use super::{Planned, Planner};
-use crate::handlers::files::{FileResource, admit_renewal};
+use crate::files::FileObject;
+use crate::request::RequestError;
 
 impl Planner<'_> {
-    pub(in crate::handlers::releases) fn rotation<S: FileResource>(
-        mut self,
-        body: &Value,
-    ) -> Result<Planned, ApiError> {
+    pub fn rotation<S: FileObject>(mut self, spec: S) -> Result<Planned, RequestError> {
         let state = self.state;
-        let spec = admit_renewal::<S>(body.to_string().as_bytes())?;
         let current = S::find(state, spec.name())?;
         let name = current.spec.name();
         let id = S::id(self.api.control.fresh_id());
@@ -76,7 +71,7 @@ impl Planner<'_> {
             .flat_map(|service| files_of(&service.spec))
             .collect();
         for name in used {
-            if <SecretSpec as FileResource>::find(self.state, &name).is_ok_and(|secret| {
+            if <SecretSpec as FileObject>::find(self.state, &name).is_ok_and(|secret| {
                 secret.number > 1 && secret.meta.created_at > target.meta.created_at
             }) {
                 self.preview.notes.push(format!(

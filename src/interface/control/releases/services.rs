@@ -6,8 +6,6 @@ use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::compare::{comparable, summarize_changes};
 use swarmr_compose::order::{dependencies_first, volume_owners_first};
 use swarmr_compose::same;
-use swarmr_control::admission;
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec, validate};
 use swarmr_state::command::{ServiceAction, ServiceChange};
@@ -16,17 +14,16 @@ use swarmr_state::objects::migration::{can_complete, generates_files, runs_once}
 use swarmr_state::{Op, RegistryAuth, Service};
 
 use super::Planner;
-use crate::admit::{self, AdmittedService};
-use crate::handlers::services::{decode_login, reference_warnings};
-use crate::handlers::volumes;
-use crate::http::lenient;
+use crate::references::reference_warnings;
+use crate::request::RequestError;
+use crate::{admission, volumes};
 
 impl Planner<'_> {
     pub(super) fn plan_services(
         &mut self,
         specs: &mut [ServiceSpec],
-        logins: &BTreeMap<String, String>,
-    ) -> Result<(), ApiError> {
+        logins: &BTreeMap<String, RegistryAuth>,
+    ) -> Result<(), RequestError> {
         self.bridge_network_moves(specs);
         // The scheduler places new services in the order of their IDs.
         volume_owners_first(specs);
@@ -38,10 +35,7 @@ impl Planner<'_> {
             specs.iter().map(|it| it.name.as_str()).zip(ids).collect();
         // In this order, reversing a dependency passes through no cycle.
         for spec in dependencies_first(specs) {
-            let image = &spec.task_template.container_spec.image;
-            let login = logins
-                .get(&spec.name)
-                .and_then(|it| decode_login(it, image));
+            let login = logins.get(&spec.name).cloned();
             let is_one_shot = runs_once(spec, specs.iter()) || self.state.has_completed(spec);
             let is_migration = is_one_shot && !generates_files(spec, specs.iter());
             let stored = self
@@ -79,7 +73,7 @@ impl Planner<'_> {
         id: ServiceId,
         spec: &ServiceSpec,
         login: Option<RegistryAuth>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let spec = Box::new(self.admit(id, spec, None)?);
         self.describe(PlannedAction::Create, "service", &spec.name, "");
         self.effects.push(Op::CreateService { id, spec, login });
@@ -93,7 +87,7 @@ impl Planner<'_> {
         spec: &ServiceSpec,
         login: Option<RegistryAuth>,
         is_migration: bool,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<bool, RequestError> {
         let name = service.name();
         if service.stopped {
             self.preview.warnings.push(format!(
@@ -210,17 +204,13 @@ impl Planner<'_> {
         id: ServiceId,
         spec: &ServiceSpec,
         stored: Option<&Service>,
-    ) -> Result<ServiceSpec, ApiError> {
+    ) -> Result<ServiceSpec, RequestError> {
         // The Compose loader reports these with their lines.
         let known: Vec<String> = validate::warnings(spec)
             .iter()
             .map(ToString::to_string)
             .collect();
-        let sent = lenient::parse(&serde_json::to_vec(spec).unwrap_or_default())?;
-        let AdmittedService {
-            mut spec,
-            mut warnings,
-        } = admit::service(sent, stored.map(|it| &*it.spec))?;
+        let (mut spec, mut warnings) = self.validator.service(spec, stored.map(|it| &*it.spec))?;
         admission::service::resolve_planned_networks(&mut spec, self.state, &self.new_networks)?;
         admission::namespaces::apply_defaults(&mut spec, self.state)?;
         match stored {

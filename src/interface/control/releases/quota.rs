@@ -14,7 +14,7 @@ use swarmr_state::objects::release::ReleaseStatus;
 use swarmr_state::objects::release_progress::StackObject;
 
 use super::Planner;
-use crate::handlers::files::FileResource;
+use crate::files::FileObject;
 
 impl Planner<'_> {
     pub(super) fn fit_file_quotas(
@@ -102,7 +102,7 @@ impl Planner<'_> {
 
     /// Removes up to `count` objects in the release's commit. If that is too few, the quota rejects the
     /// commit, and all of them stay.
-    fn evict<S: FileResource>(&mut self, count: usize, needed: &BTreeSet<String>) {
+    fn evict<S: FileObject>(&mut self, count: usize, needed: &BTreeSet<String>) {
         let mut files = S::newest(self.state);
         files.sort_by_key(|file| file.meta.created_at);
         let mut evicted = 0;

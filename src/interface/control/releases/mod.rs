@@ -10,6 +10,7 @@ mod rotation;
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use swarmr_api_types::NetworkCreate;
@@ -17,30 +18,59 @@ use swarmr_api_types::release::{self as wire, ReleaseSpecs};
 use swarmr_api_types::release_plan::{PlannedAction, PlannedChange, ReleaseOptions, ReleasePlan};
 use swarmr_compose::compare::changed_fields;
 use swarmr_compose::references::resolve_all;
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::file::FileId;
 use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Labels, STACK_LABEL};
-use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, Timestamp};
+use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::files::payload_digest;
 use swarmr_state::objects::release::{Release, ReleaseOrigin};
 use swarmr_state::objects::release_progress::StackObject;
-use swarmr_state::{Op, State};
+use swarmr_state::{Op, RegistryAuth, State};
 
-use super::request::{RawStack, decode_all};
-use crate::context::Api;
-use crate::handlers::networks;
-use crate::handlers::objects::ObjectSpec as _;
+pub use self::files::FileEntry;
+use crate::references::resolve_selector_network;
+use crate::request::{RequestContext, RequestError};
 
-pub(super) struct Planned {
-    pub(super) preview: ReleasePlan,
-    pub(super) commit: ReleaseCommit,
+/// The objects that a stack is to have.
+#[derive(Debug)]
+pub struct Deployment {
+    pub specs: ReleaseSpecs,
+    pub networks: Vec<NetworkCreate>,
+    pub secrets: Vec<FileEntry<SecretSpec>>,
+    pub configs: Vec<FileEntry<ConfigSpec>>,
+    /// The services of inactive profiles, which stay as they are.
+    pub disabled_services: BTreeSet<String>,
+    /// The registry credentials of services, by their names.
+    pub logins: BTreeMap<String, RegistryAuth>,
+    pub source: ReleaseSource,
 }
 
-pub(super) struct Planner<'a> {
-    api: &'a Api,
+/// The checks of the front end's own endpoints, which a release must not get around.
+pub trait Validator: Debug + Sync {
+    /// Returns a spec in its stored form, and its warnings. `stored` is the spec that it replaces.
+    fn service(
+        &self,
+        spec: &ServiceSpec,
+        stored: Option<&ServiceSpec>,
+    ) -> Result<(ServiceSpec, Vec<String>), RequestError>;
+
+    /// Returns the operation that creates a network.
+    fn network(&self, id: NetworkId, create: NetworkCreate) -> Result<Op, RequestError>;
+}
+
+#[derive(Debug)]
+pub struct Planned {
+    pub preview: ReleasePlan,
+    pub commit: ReleaseCommit,
+}
+
+#[derive(Debug)]
+pub struct Planner<'a> {
+    api: &'a RequestContext,
+    validator: &'a dyn Validator,
     state: &'a State,
     stack: &'a str,
     options: &'a ReleaseOptions,
@@ -63,8 +93,9 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(
-        api: &'a Api,
+    pub fn new(
+        api: &'a RequestContext,
+        validator: &'a dyn Validator,
         state: &'a State,
         stack: &'a str,
         options: &'a ReleaseOptions,
@@ -73,6 +104,7 @@ impl<'a> Planner<'a> {
         let networks = overlays.chain(state.local_networks().map(|it| (it.id, it.name())));
         Self {
             api,
+            validator,
             state,
             stack,
             options,
@@ -92,20 +124,16 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(super) fn deployment(mut self, desired: &RawStack) -> Result<Planned, ApiError> {
-        let mut specs = ReleaseSpecs {
-            services: decode_all(&desired.services)?,
-            selector_services: decode_all(&desired.selector_services)?,
-            network_policies: decode_all(&desired.network_policies)?,
-        };
+    pub fn deployment(mut self, desired: Deployment) -> Result<Planned, RequestError> {
+        let mut specs = desired.specs;
         self.check_names(&specs)?;
-        self.disabled.clone_from(&desired.disabled_services);
+        self.disabled = desired.disabled_services;
         self.check_renames(&specs.services)?;
-        for network in decode_all(&desired.networks)? {
+        for network in desired.networks {
             self.plan_network(network)?;
         }
-        let secrets = self.plan_files::<SecretSpec>(&desired.secrets, &specs.services)?;
-        let configs = self.plan_files::<ConfigSpec>(&desired.configs, &specs.services)?;
+        let secrets = self.plan_files(desired.secrets, &specs.services)?;
+        let configs = self.plan_files(desired.configs, &specs.services)?;
         for spec in &mut specs.services {
             resolve_all(spec, &secrets, &configs);
         }
@@ -116,7 +144,7 @@ impl<'a> Planner<'a> {
         {
             route.rename_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
         }
-        self.plan_specs(&mut specs, &desired.registry_auth)?;
+        self.plan_specs(&mut specs, &desired.logins)?;
         self.retire_shipped_configs(&configs);
         if self.options.prune {
             self.prune_specs(&specs, "");
@@ -125,11 +153,10 @@ impl<'a> Planner<'a> {
             self.prune_generations(self.used_files(&specs, &secrets, &configs));
         }
         self.fit_file_quotas(&specs, &secrets, &configs);
-        let source = decode_all(desired.source.as_slice())?.pop();
-        Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(source.unwrap_or_default()))))
+        Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(desired.source))))
     }
 
-    pub(super) fn rollback(mut self, target: &Release) -> Result<Planned, ApiError> {
+    pub fn rollback(mut self, target: &Release) -> Result<Planned, RequestError> {
         self.skips_migrations = !self.options.run_migrations && self.has_outdated_migration(target);
         self.preview.rollback_to = Some(target.number);
         self.plan_restore(target)?;
@@ -138,12 +165,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns whether the stack's specs are no longer those of a release.
-    pub(super) fn differs_from(mut self, release: &Release) -> bool {
+    pub fn differs_from(mut self, release: &Release) -> bool {
         self.retries = false;
         self.plan_restore(release).is_err() || !self.preview.changes.is_empty()
     }
 
-    fn plan_restore(&mut self, target: &Release) -> Result<(), ApiError> {
+    fn plan_restore(&mut self, target: &Release) -> Result<(), RequestError> {
         let mut specs = wire::specs(self.state, target);
         let newest = self.state.newest_release(self.stack).into_iter();
         for released in newest.flat_map(|it| &it.services) {
@@ -171,7 +198,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn check_names(&self, specs: &ReleaseSpecs) -> Result<(), ApiError> {
+    fn check_names(&self, specs: &ReleaseSpecs) -> Result<(), RequestError> {
         let stack = self.stack;
         let mut names = BTreeSet::new();
         for spec in &specs.services {
@@ -179,7 +206,7 @@ impl<'a> Planner<'a> {
                 || !self.has_label(&spec.labels)
                 || !names.insert(&spec.name)
             {
-                return Err(ApiError::bad_request(format!(
+                return Err(RequestError::Invalid(format!(
                     "invalid service {}: it needs a unique name that starts with {stack}_, and the label {STACK_LABEL}={stack}",
                     spec.name
                 )));
@@ -191,8 +218,8 @@ impl<'a> Planner<'a> {
     fn plan_specs(
         &mut self,
         specs: &mut ReleaseSpecs,
-        logins: &BTreeMap<String, String>,
-    ) -> Result<(), ApiError> {
+        logins: &BTreeMap<String, RegistryAuth>,
+    ) -> Result<(), RequestError> {
         for spec in &specs.network_policies {
             self.plan_policy(spec);
         }
@@ -203,7 +230,7 @@ impl<'a> Planner<'a> {
             .try_for_each(|spec| self.plan_selector(spec))
     }
 
-    fn plan_network(&mut self, create: NetworkCreate) -> Result<(), ApiError> {
+    fn plan_network(&mut self, create: NetworkCreate) -> Result<(), RequestError> {
         let name = create.name.clone();
         if self.network_names.values().any(|it| *it == name)
             || self.new_networks.contains_key(&name)
@@ -211,8 +238,7 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         let id = NetworkId::from_bits(self.api.control.fresh_id());
-        // The Compose loader reports the same warnings with their lines.
-        let (op, _) = networks::creation(id, create)?;
+        let op = self.validator.network(id, create)?;
         self.describe(PlannedAction::Create, "network", &name, "");
         self.effects.push(op);
         self.new_networks.insert(name, id);
@@ -230,17 +256,18 @@ impl<'a> Planner<'a> {
             stored.map(|it| &it.spec),
             spec,
         ) {
-            self.effects
-                .push(spec.clone().write(stored.map(|it| it.meta.version)));
+            self.effects.push(Op::WriteNetworkPolicy {
+                version: stored.map(|it| it.meta.version),
+                spec: Box::new(spec.clone()),
+            });
         }
     }
 
-    fn plan_selector(&mut self, spec: &SelectorServiceSpec) -> Result<(), ApiError> {
+    fn plan_selector(&mut self, spec: &SelectorServiceSpec) -> Result<(), RequestError> {
         let mut spec = spec.clone();
         match self.new_networks.get(&spec.network) {
             Some(id) => spec.network = id.to_string(),
-            // It warns if no task matches yet, which is normal before a release.
-            None => drop(spec.resolve(self.state)?),
+            None => drop(resolve_selector_network(&mut spec, self.state)?),
         }
         let stored = self
             .state
@@ -252,8 +279,10 @@ impl<'a> Planner<'a> {
             stored.map(|it| &it.spec),
             &spec,
         ) {
-            self.effects
-                .push(spec.write(stored.map(|it| it.meta.version)));
+            self.effects.push(Op::WriteSelectorService {
+                version: stored.map(|it| it.meta.version),
+                spec: Box::new(spec),
+            });
         }
         Ok(())
     }

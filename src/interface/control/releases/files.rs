@@ -5,13 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hyper::StatusCode;
-use serde::Deserialize;
-use serde_json::Value;
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::StackFile;
 use swarmr_compose::references::{FileRef, files_of, followed_files};
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_state::File;
@@ -19,17 +15,22 @@ use swarmr_state::objects::files::{FileSpec as _, payload_digest};
 use swarmr_state::objects::release::KEPT_RELEASES;
 
 use super::Planner;
-use crate::handlers::files::FileResource;
+use crate::files::FileObject;
+use crate::request::RequestError;
 
-/// The entry of an object that must exist.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
-struct External {
-    name: String,
+/// A secret or config of a Compose file.
+#[derive(Debug)]
+pub enum FileEntry<S> {
+    /// The name of an object that must exist.
+    External(String),
+    Defined {
+        spec: S,
+        warnings: Vec<String>,
+    },
 }
 
 /// The objects that one entry of a Compose file has had.
-struct Generations<'a, S: FileResource> {
+struct Generations<'a, S: FileObject> {
     all: BTreeMap<u64, &'a File<S>>,
     /// The newest one that the stack uses, or else the newest. They differ after a rollback.
     current: &'a File<S>,
@@ -37,11 +38,11 @@ struct Generations<'a, S: FileResource> {
 
 impl Planner<'_> {
     /// Returns the object of each entry, by the entry's name.
-    pub(super) fn plan_files<S: FileResource>(
+    pub(super) fn plan_files<S: FileObject>(
         &mut self,
-        entries: &[Value],
+        entries: Vec<FileEntry<S>>,
         services: &[ServiceSpec],
-    ) -> Result<BTreeMap<String, FileRef>, ApiError> {
+    ) -> Result<BTreeMap<String, FileRef>, RequestError> {
         let mut references = BTreeMap::new();
         if entries.is_empty() {
             return Ok(references);
@@ -54,16 +55,18 @@ impl Planner<'_> {
             .flat_map(|it| files_of(&it.spec))
             .collect();
         for entry in entries {
-            if let Ok(External { name }) = External::deserialize(entry) {
-                let generations = self
-                    .generations(&stored, &name, &used)
-                    .ok_or_else(|| missing::<S>(&name))?;
-                references
-                    .entry(name)
-                    .or_insert_with(|| reference(generations.current));
-                continue;
-            }
-            let (spec, warnings) = S::admit_new(entry.to_string().as_bytes())?;
+            let (spec, warnings) = match entry {
+                FileEntry::Defined { spec, warnings } => (spec, warnings),
+                FileEntry::External(name) => {
+                    let generations = self
+                        .generations(&stored, &name, &used)
+                        .ok_or_else(|| missing::<S>(&name))?;
+                    references
+                        .entry(name)
+                        .or_insert_with(|| reference(generations.current));
+                    continue;
+                }
+            };
             let name = spec.name().to_owned();
             if references.contains_key(&name) {
                 continue;
@@ -96,12 +99,12 @@ impl Planner<'_> {
 
     /// Returns whether an unused generation may go without `--prune`. A rotated secret may be in no file,
     /// while the data in a backup or a deleted volume still needs it.
-    fn is_disposable<S: FileResource>(&self, file: &File<S>) -> bool {
+    fn is_disposable<S: FileObject>(&self, file: &File<S>) -> bool {
         let is_rotated = S::FILE_KIND == FileKind::Secret && file.number > 1;
         self.has_label(file.spec.labels()) && !is_rotated
     }
 
-    fn generations<'f, S: FileResource>(
+    fn generations<'f, S: FileObject>(
         &self,
         stored: &'f [Arc<File<S>>],
         name: &str,
@@ -118,7 +121,7 @@ impl Planner<'_> {
         Some(Generations { all, current })
     }
 
-    fn plan_file<S: FileResource>(
+    fn plan_file<S: FileObject>(
         &mut self,
         spec: S,
         generations: &Generations<'_, S>,
@@ -228,7 +231,7 @@ impl Planner<'_> {
             })
     }
 
-    fn create_file<S: FileResource>(&mut self, spec: S) -> FileRef {
+    fn create_file<S: FileObject>(&mut self, spec: S) -> FileRef {
         let id = S::id(self.api.control.fresh_id());
         let name = spec.name().to_owned();
         self.describe(PlannedAction::Create, S::KIND.word(), &name, "");
@@ -240,17 +243,17 @@ impl Planner<'_> {
     }
 }
 
-fn reference<S: FileResource>(file: &File<S>) -> FileRef {
+fn reference<S: FileObject>(file: &File<S>) -> FileRef {
     FileRef {
         name: file.spec.name().to_owned(),
         id: file.id.to_string(),
     }
 }
 
-fn missing<S: FileResource>(name: &str) -> ApiError {
+fn missing<S: FileObject>(name: &str) -> RequestError {
     let kind = S::KIND.word();
     let message = format!(
         "{kind} {name} is declared as external, but the cluster has no such {kind}; create it with \"swarmr {kind} create {name} FILE\""
     );
-    ApiError::new(StatusCode::NOT_FOUND, message)
+    RequestError::NotFound(message)
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_api_types::release::ReleaseSpecs;
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::references::{FileRef, files_of};
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::FileId;
 use swarmr_spec::image::repository;
@@ -13,6 +12,7 @@ use swarmr_state::objects::release_progress::{StackObject, cannot_overlap};
 use swarmr_state::{Op, Service};
 
 use super::Planner;
+use crate::request::RequestError;
 
 /// Returns the volume or path that both services write to in the same way, as after a rename.
 fn common_data<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Option<&'a str> {
@@ -34,7 +34,7 @@ fn common_data<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Option<&'a str> {
 impl Planner<'_> {
     /// Refuses to start a renamed service beside its predecessor. Lock files with a process ID do not
     /// work across containers, so two databases would both start, and corrupt their files.
-    pub(super) fn check_renames(&self, specs: &[ServiceSpec]) -> Result<(), ApiError> {
+    pub(super) fn check_renames(&self, specs: &[ServiceSpec]) -> Result<(), RequestError> {
         let state = self.state;
         let keeps_running = |spec: &ServiceSpec| !spec.mode.is_job() && spec.replicas() != Some(0);
         let left_out = state.stack_services(self.stack).filter(|old| {
@@ -55,7 +55,7 @@ impl Planner<'_> {
                     } else {
                         "which is no longer in the files: deploy with --prune to replace it, or list both services"
                     };
-                    return Err(ApiError::bad_request(format!(
+                    return Err(RequestError::Invalid(format!(
                         "the new service {} would write to {data} beside {}, {remedy}",
                         new.name,
                         old.name()
