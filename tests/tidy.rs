@@ -45,7 +45,7 @@ const BEHIND_CONTROL: &[&str] = &[
 const SUBJECTS: &[(&str, &str)] = &[
     (
         "state",
-        "encoding objects command audit store allocate assignment apply backup testing",
+        "encoding objects command audit store allocate apply assignment judge backup testing",
     ),
     (
         "plan",
@@ -265,6 +265,72 @@ fn modules_depend_only_on_lower_layers() {
         }
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// The order of `SUBJECTS` covers types and functions, but a method of `State` needs no import.
+#[test]
+fn apply_calls_nothing_that_may_change() {
+    /// It only decides whether assignments are computed again, which is not stored.
+    const ALLOWED: &str = "is_interim_certificate";
+    let directory = root().join(crate_directory("state"));
+    let (_, order) = SUBJECTS.iter().find(|(name, _)| *name == "state").unwrap();
+    let (frozen, may_change) = order.split_once(" apply ").unwrap();
+    let files = |subjects: &str| -> Vec<(PathBuf, String)> {
+        let subjects = subjects.split(' ');
+        let files = subjects.flat_map(|subject| rust_files(&directory.join(subject)));
+        files
+            .map(|file| (file.clone(), fs::read_to_string(file).unwrap()))
+            .collect()
+    };
+    let frozen = files(&format!("{frozen} apply"));
+    let methods_in = |files: &[(PathBuf, String)]| -> BTreeSet<(String, String)> {
+        files.iter().flat_map(|(_, text)| methods(text)).collect()
+    };
+    let frozen_methods = methods_in(&frozen);
+    let mut banned = Vec::new();
+    for (owner, name) in methods_in(&files(may_change)) {
+        if owner != "State" || name == ALLOWED {
+            continue;
+        }
+        // Where another type has a method of that name, only the receiver tells them apart.
+        let is_shared = frozen_methods.iter().any(|(_, other)| *other == name);
+        let receivers: &[&str] = if is_shared { &["self", "state"] } else { &[""] };
+        banned.extend(receivers.iter().map(|it| format!("{it}.{name}(")));
+        banned.push(format!("State::{name}"));
+    }
+    assert!(
+        banned.contains(&".convergence(".to_owned()),
+        "the methods are not read"
+    );
+    let mut found = Vec::new();
+    for (file, text) in &frozen {
+        let code = String::from_iter(code_lines(text).into_iter().map(|(_, line)| line.trim()));
+        let calls = banned.iter().filter(|call| code.contains(*call));
+        found.extend(calls.map(|call| format!("{}: {call}", file.display())));
+    }
+    assert!(
+        found.is_empty(),
+        "a log would replay differently once these change; see docs/design/compatibility.md:\n{}",
+        found.join("\n")
+    );
+}
+
+/// Returns the type and the name of each method that other modules can call.
+fn methods(text: &str) -> Vec<(String, String)> {
+    let name = |text: &str| text.split(['<', '(', ' ']).next().unwrap().to_owned();
+    let mut owner = String::new();
+    let mut methods = Vec::new();
+    for (_, line) in code_lines(text) {
+        if let Some((_, rest)) = line.split_once(' ').filter(|_| line.starts_with("impl")) {
+            owner = name(rest);
+        } else if let Some((_, rest)) = line
+            .split_once(" fn ")
+            .filter(|_| line.starts_with("    pub"))
+        {
+            methods.push((owner.clone(), name(rest)));
+        }
+    }
+    methods
 }
 
 #[test]

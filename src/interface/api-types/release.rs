@@ -7,7 +7,7 @@ use swarmr_spec::release::{GitCommit, ReleaseSource};
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::State;
-use swarmr_state::objects::convergence::{Phase, held_service};
+use swarmr_state::judge::convergence::{Phase, held_service};
 use swarmr_state::objects::release::Release;
 pub use swarmr_state::objects::release::ReleaseStatus;
 pub use swarmr_state::objects::release_progress::{ReleaseFailure, ReleaseFailureKind};

@@ -3,8 +3,8 @@
 use swarmr_spec::{FailureAction, Nanos, ServiceSpec, Timestamp};
 use swarmr_state::State;
 use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
-use swarmr_state::objects::convergence::{Convergence, Phase, blocking_service, held_service};
-use swarmr_state::objects::migration::shared_volumes;
+use swarmr_state::judge::convergence::{Convergence, Phase, blocking_service, held_service};
+use swarmr_state::judge::one_shots::shared_volumes;
 use swarmr_state::objects::release::ReleaseStatus;
 use swarmr_state::objects::release_progress::{ActiveRelease, ReleaseFailure, ReleaseFailureKind};
 use swarmr_state::objects::task::TaskState;

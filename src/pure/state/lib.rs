@@ -6,7 +6,7 @@
 //!
 //! `objects` defines the objects, `store` their tables, and `command` the operations. `apply`
 //! executes these, with addresses and ports from `allocate`. `assignment` computes what each node is
-//! sent, and `encoding`, `audit` and `backup` are formats.
+//! sent, and `judge` how services and releases are doing. `encoding`, `audit` and `backup` are formats.
 
 mod allocate;
 mod apply;
@@ -15,6 +15,7 @@ pub mod audit;
 pub mod backup;
 pub mod command;
 pub mod encoding;
+pub mod judge;
 pub mod objects;
 pub mod store;
 #[doc(hidden)]

@@ -1,9 +1,8 @@
 //! Which migrations are safe to run. An older one than the last may refuse or damage the schema.
 
 use swarmr_spec::ServiceSpec;
-use swarmr_state::objects::migration::{
-    generates_files, may_run_once, never_restarts, runs_once, shared_volumes,
-};
+use swarmr_state::judge::one_shots::{generates_files, may_run_once, shared_volumes};
+use swarmr_state::objects::migration::{never_restarts, runs_once};
 use swarmr_state::objects::release::Release;
 use swarmr_state::objects::task::TaskState;
 

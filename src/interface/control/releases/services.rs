@@ -9,8 +9,9 @@ use swarmr_compose::same;
 use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec, validate};
 use swarmr_state::command::{ServiceAction, ServiceChange};
-use swarmr_state::objects::convergence::Phase;
-use swarmr_state::objects::migration::{can_complete, generates_files, runs_once};
+use swarmr_state::judge::convergence::Phase;
+use swarmr_state::judge::one_shots::generates_files;
+use swarmr_state::objects::migration::{can_complete, runs_once};
 use swarmr_state::{Op, RegistryAuth, Service};
 
 use super::Planner;

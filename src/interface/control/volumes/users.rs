@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
-use swarmr_state::objects::migration::may_run_once;
+use swarmr_state::judge::one_shots::may_run_once;
 use swarmr_state::{Service, State};
 
 use crate::request::RequestError;

@@ -28,6 +28,7 @@ mod recovery;
 mod registries;
 mod registry_auth;
 mod releases;
+mod replay;
 mod reports;
 pub(crate) mod required_level;
 mod restricted;

@@ -397,18 +397,6 @@ impl State {
             .collect()
     }
 
-    /// Returns whether a task accepts new connections: it is running as desired and ready, and
-    /// was not lost with its node or its engine.
-    pub fn is_serving(&self, task: &Task) -> bool {
-        task.is_serving() && self.is_on_live_node(task)
-    }
-
-    /// Whether a task has a node, and was not lost with that node or its engine.
-    pub fn is_on_live_node(&self, task: &Task) -> bool {
-        let node = task.node.and_then(|node| self.node(node));
-        node.is_some_and(|node| !node.has_lost(task.id))
-    }
-
     /// Returns whether new connections are sent to a task.
     fn is_backend(&self, task: &Task) -> bool {
         task.is_serving() && self.is_reachable(task)

@@ -9,7 +9,6 @@ pub mod clock;
 pub mod cluster;
 pub mod condition;
 pub mod container;
-pub mod convergence;
 pub mod dependency;
 pub mod document;
 pub mod drain_blocker;

@@ -213,6 +213,18 @@ impl Task {
 }
 
 impl State {
+    /// Returns whether a task accepts new connections: it is running as desired and ready, and
+    /// was not lost with its node or its engine.
+    pub fn is_serving(&self, task: &Task) -> bool {
+        task.is_serving() && self.is_on_live_node(task)
+    }
+
+    /// Whether a task has a node, and was not lost with that node or its engine.
+    pub fn is_on_live_node(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|node| self.node(node));
+        node.is_some_and(|node| !node.has_lost(task.id))
+    }
+
     /// Returns the newest task of each of a service's slots. One that is desired comes before all others.
     pub fn newest_tasks(&self, service: ServiceId) -> BTreeMap<Slot, &Task> {
         // One plan can create a task and replace it at once, which gives both the same time.

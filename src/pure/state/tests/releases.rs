@@ -222,7 +222,7 @@ fn release_needs_level_4_and_a_service() {
 fn dependant_that_does_not_recover_from_an_update_fails_the_release() {
     use swarmr_spec::extension::dependency::Dependency;
 
-    use crate::objects::convergence::Phase;
+    use crate::judge::convergence::Phase;
     use crate::objects::release_progress::{ActiveRelease, ReleaseProgress, UndoLog};
 
     for (action, fails) in [("rollback", true), ("pause", false)] {

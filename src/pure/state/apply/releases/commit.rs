@@ -9,6 +9,7 @@ use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec, Timestamp};
 use crate::State;
 use crate::apply::Applied;
 use crate::apply::files::Renewal;
+use crate::apply::replay::level5;
 use crate::command::{Op, ReleaseCommit, ReleaseStep, Reply};
 use crate::encoding::codec;
 use crate::objects::meta::Meta;
@@ -105,7 +106,7 @@ impl State {
         if commit.skips_migrations {
             skipped.extend(written.iter().filter(|id| {
                 next.service(**id)
-                    .is_some_and(|it| next.is_skipped_by_rollback(it, &it.spec))
+                    .is_some_and(|it| level5::is_skipped_by_rollback(&next, it, &it.spec))
             }));
         }
         for id in skipped {

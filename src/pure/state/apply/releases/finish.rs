@@ -8,17 +8,17 @@ use sha2::{Digest as _, Sha256};
 use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 
+use crate::State;
+use crate::apply::replay::level5;
 use crate::command::{Op, ReleaseVerdict};
 use crate::objects::job::completed_by_run;
-use crate::objects::migration::may_run_once;
 use crate::objects::rejected::Rejected;
 use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::objects::release_progress::{
     ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive,
 };
 use crate::objects::selector::route_id;
-use crate::objects::task::{DesiredState, TaskState};
-use crate::{Service, State, Task};
+use crate::objects::task::DesiredState;
 
 impl State {
     pub(super) fn finish_release(
@@ -89,7 +89,7 @@ impl State {
             for id in &progress.changed {
                 if next
                     .service(*id)
-                    .is_some_and(|it| next.is_skipped_by_rollback(it, &it.spec))
+                    .is_some_and(|it| level5::is_skipped_by_rollback(&next, it, &it.spec))
                 {
                     next.skip_migration(index, at, *id);
                 }
@@ -110,17 +110,7 @@ impl State {
 
     /// Notes which services of the newest release have completed, so that no rollback to it repeats them.
     fn record_one_shots(&mut self, stack: &str, since: Timestamp) {
-        let has_completed = |service: &&Arc<Service>| {
-            let tasks = self.newest_tasks(service.id);
-            // An older task may be that of a worker which someone has stopped.
-            let has_run = |task: &&Task| {
-                task.status.state == TaskState::Complete && task.meta.created_at >= since
-            };
-            self.has_completed(&service.spec)
-                || (may_run_once(&service.spec) && !tasks.is_empty() && tasks.values().all(has_run))
-        };
-        let completed = self.stack_services(stack).filter(has_completed);
-        let completed = BTreeSet::from_iter(completed.map(|service| service.id));
+        let completed = level5::completed_one_shots(self, stack, since);
         if let Some(release) = self.newest_release_mut(stack) {
             for service in &mut release.services {
                 service.has_completed = completed.contains(&service.id);

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::{Nanos, Timestamp};
+use swarmr_spec::Timestamp;
 
 use crate::State;
-use crate::objects::task::{Task, TaskState};
-
-/// A task that fails within this time after its start counts as not having started.
-const START_FAILURE_WINDOW: Nanos = Nanos::from_secs(5);
+use crate::apply::replay::level5::start_failure;
+use crate::objects::task::Task;
 
 impl State {
     /// Starts the reverse move if `task` waited for the last move of its volume, and has now failed to
@@ -52,23 +50,4 @@ impl State {
             Arc::make_mut(volume_move).return_reason = Some(reason);
         }
     }
-}
-
-/// Returns why a task has failed to start, if it has.
-fn start_failure(task: &Task, now: Timestamp) -> Option<&str> {
-    if task
-        .running_since
-        .is_some_and(|since| now - since > START_FAILURE_WINDOW)
-    {
-        return None;
-    }
-    if matches!(task.status.state, TaskState::Failed | TaskState::Rejected) {
-        return Some(&task.status.err);
-    }
-    // The containers of a pod are retried in place, so its task does not fail.
-    let containers = &task.detail().filter(|detail| !detail.ready)?.containers;
-    let failed = containers
-        .iter()
-        .find(|it| it.restarts > 0 || it.code.contains("Err") || it.code.ends_with("BackOff"))?;
-    Some(&failed.reason)
 }

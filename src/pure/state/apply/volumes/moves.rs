@@ -7,6 +7,7 @@ use std::sync::Arc;
 use swarmr_spec::{Availability, Nanos, NodeId, Timestamp};
 
 use super::volume_error;
+use crate::apply::replay::level5;
 use crate::apply::{Applied, not_found};
 use crate::command::Reply;
 use crate::objects::node::{Node, NodeState};
@@ -165,7 +166,7 @@ impl State {
             .flat_map(|member| self.volume_tasks(member))
             .filter(|(task, _)| !task.has_ended())
             .filter_map(|(task, _)| self.service(task.service))
-            .find(|service| self.is_running_once(service));
+            .find(|service| level5::is_running_once(self, service));
         if let Some(service) = one_shot {
             let problem = format!(
                 "service {} is using it, and would be interrupted and run again. Wait until its deployment has finished",

@@ -1,18 +1,16 @@
 //! How far a service is from running its spec. The leader finishes releases by it, and the API shows it.
-//! `apply` does not use it, so it can change without a new format level.
 
 use std::collections::BTreeMap;
 
 use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
 
-use super::job::{Job, Outcome};
-use super::migration::{
-    LONGEST_ONE_SHOT, can_complete, has_health_check, may_run_once, never_restarts,
-};
-use super::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
-use super::service::{Hold, Rollout, Service};
-use super::task::{DesiredState, Slot, Task, TaskState, Waiting};
+use super::one_shots::{LONGEST_ONE_SHOT, has_health_check, may_run_once};
 use crate::State;
+use crate::objects::job::{Job, Outcome};
+use crate::objects::migration::{can_complete, never_restarts};
+use crate::objects::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
+use crate::objects::service::{Hold, Rollout, Service};
+use crate::objects::task::{DesiredState, Slot, Task, TaskState, Waiting};
 
 /// The number of consecutive early exits that make a crash loop.
 const CRASH_LOOP_EXITS: u64 = 3;

@@ -1,0 +1,6 @@
+//! Judges how services and releases are doing. `apply` uses none of this, so the rules can change without
+//! a new format level.
+
+pub mod convergence;
+pub mod one_shots;
+mod release;
