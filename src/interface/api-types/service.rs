@@ -13,6 +13,7 @@ use swarmr_spec::policy::{
 };
 use swarmr_spec::service::{EndpointSpec, PortConfig};
 use swarmr_spec::{Mode, Nanos, NetworkId, ServiceId, ServiceSpec, Timestamp};
+use swarmr_state::judge::convergence::{self as judge, Phase};
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Job, State, Task};
@@ -59,6 +60,58 @@ pub struct ServiceCondition {
     /// Present only if requested with `settled=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled: Option<Settled>,
+    /// Present only if requested with `settled=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub convergence: Option<Convergence>,
+}
+
+/// How far a service's tasks are from running its spec. `UpdateStatus` says whether an update has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Convergence {
+    /// Every task has run for the monitor time, or has completed.
+    Converged,
+    /// Tasks are being replaced, stopped or monitored.
+    Progressing,
+    /// A task is running that is meant to exit.
+    Migrating,
+    Starting,
+    AwaitingDependency,
+    CrashLooping,
+    Failed,
+    /// A phase of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// What a client that waits for a service is told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Assessment {
+    pub convergence: Convergence,
+    pub settled: Option<Settled>,
+}
+
+impl From<judge::Assessment> for Assessment {
+    fn from(assessment: judge::Assessment) -> Self {
+        Self {
+            convergence: match assessment.phase {
+                Phase::Converged(_) => Convergence::Converged,
+                Phase::Progressing | Phase::AwaitingPromotion | Phase::PausedByUser => {
+                    Convergence::Progressing
+                }
+                Phase::Migrating(_) => Convergence::Migrating,
+                Phase::Starting => Convergence::Starting,
+                Phase::AwaitingDependency => Convergence::AwaitingDependency,
+                Phase::CrashLooping(_) => Convergence::CrashLooping,
+                Phase::Failed(_) => Convergence::Failed,
+            },
+            settled: assessment.settled.map(|settled| match settled {
+                judge::Settled::Completed => Settled::Completed,
+                judge::Settled::Failed => Settled::Failed,
+                judge::Settled::Idle => Settled::Idle,
+            }),
+        }
+    }
 }
 
 /// The reason why a service is stable although not all of its tasks are running, so that a client
@@ -194,6 +247,7 @@ pub fn render(service: &swarmr_state::Service, state: &State) -> Service {
         swarmr: ServiceCondition {
             stopped: service.stopped,
             settled: None,
+            convergence: None,
             hold: service
                 .rollout
                 .as_ref()

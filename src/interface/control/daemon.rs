@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use swarmr_api_types::doctor::DriftReport;
 use swarmr_api_types::planning::{DryRun, Explanation};
-use swarmr_api_types::service::Settled;
+use swarmr_api_types::service::Assessment;
 use swarmr_io::http::Target;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
@@ -145,8 +145,8 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         current.map(|task| task.id).collect()
     }
 
-    /// Returns why a service has settled although not all of its tasks are running.
-    fn settled(&self, _state: &State, _service: &Service) -> Option<Settled> {
+    /// Assesses a service for a client that waits for it.
+    fn assess(&self, _state: &State, _service: &Service) -> Option<Assessment> {
         None
     }
 

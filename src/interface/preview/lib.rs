@@ -3,7 +3,7 @@
 use swarmr_api_types::planning::{
     DryRun, Explanation, FilterFailure, NodeVerdict, Step, StillWaiting, WaitingTasks,
 };
-use swarmr_api_types::service::Settled;
+use swarmr_api_types::service::Assessment;
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
 use swarmr_state::objects::task::{Slot, Waiting};
 use swarmr_state::{Op, Rejected, Service, State};
@@ -42,13 +42,9 @@ pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation 
     }
 }
 
-/// Returns why a service is stable although not all of its tasks are running.
-pub fn settled(state: &State, service: &Service, now: Timestamp) -> Option<Settled> {
-    Some(match swarmr_plan::settled(state, service.id, now)? {
-        swarmr_plan::Settled::Completed => Settled::Completed,
-        swarmr_plan::Settled::Failed => Settled::Failed,
-        swarmr_plan::Settled::Idle => Settled::Idle,
-    })
+/// Assesses a service for a client that waits for it.
+pub fn assess(state: &State, service: &Service, now: Timestamp) -> Option<Assessment> {
+    swarmr_plan::assess(state, service.id, now).map(Assessment::from)
 }
 
 /// Describes the autoscaler's current evaluation of a service and its recent decisions.

@@ -1,30 +1,18 @@
-//! Convergence checks for clients that wait for a service: which tasks they should wait for, and
-//! whether the service has settled although not all of those tasks are running.
+//! Adds what only the planner knows to the judgement of a service, for the clients that wait for it: which
+//! slots should have a task, which tasks are outdated, and whether the leader has yet to react.
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::{Mode, ServiceId, TaskId, Timestamp};
-use swarmr_state::objects::job::Outcome;
-use swarmr_state::objects::task::{Slot, TaskState};
-use swarmr_state::{Job, State, Task};
+use swarmr_spec::{ServiceId, TaskId, Timestamp};
+use swarmr_state::judge::convergence::{Assessment, Phase};
+use swarmr_state::objects::task::Slot;
+use swarmr_state::{Change, State, Task};
 
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::rollout::update;
 use crate::reconcile::{ordered, restart};
-
-/// The reason why a service will start no further task, although fewer are running than a client
-/// would wait for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Settled {
-    /// The tasks that are not running have completed, and the restart policy does not restart them.
-    Completed,
-    /// A task has failed and is not restarted.
-    Failed,
-    /// No task is expected to run: no node is eligible, or a scheduled job is between runs.
-    Idle,
-}
 
 /// Returns the tasks that no rollout is going to replace. For a global service, returns only those
 /// on nodes that should have a task, because clients infer the number of nodes from these tasks.
@@ -43,68 +31,48 @@ pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTree
     tasks.map(|task| task.id).collect()
 }
 
-/// Returns why a service has settled with fewer running tasks than desired. Returns `None` while
-/// tasks may still start, and when all of them are running.
-pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Settled> {
+/// Assesses a service for a command that waits for it. Returns `None` if it does not exist.
+pub fn assess(state: &State, id: ServiceId, now: Timestamp) -> Option<Assessment> {
     let now = now.max(state.clock());
-    let reconciler = ServiceReconciler::of(state, service, now)?;
-    let settled = match &reconciler.service.job {
-        _ if reconciler.service.is_skipped() => Some(Settled::Completed),
-        Some(job) => job_settlement(&reconciler, job),
-        None => slots_settlement(&reconciler),
-    }?;
+    let reconciler = ServiceReconciler::of(state, id, now)?;
+    let mut slots = BTreeSet::from_iter(reconciler.slots());
+    slots
+        .retain(|slot| expects_task(&reconciler, *slot) && !restart::is_vacant(&reconciler, *slot));
+    let Assessment { mut phase, settled } =
+        state.command_convergence(state.service(id)?, &slots, now);
+    let is_converged = matches!(phase, Phase::Converged(_));
+    if !is_converged && settled.is_none() {
+        return Some(Assessment { phase, settled });
+    }
     // The leader may not have reacted to the latest change yet.
-    let pending = reconcile(state, service, now, &mut CapacityTracker::new(state)).changes;
-    pending.is_empty().then_some(settled)
+    let pending = reconcile(state, id, now, &mut CapacityTracker::new(state)).changes;
+    let is_behind = pending.iter().any(starts_or_stops_task)
+        || slots
+            .iter()
+            .any(|slot| awaits_replacement(&reconciler, *slot));
+    if is_converged && is_behind {
+        phase = Phase::Progressing;
+    }
+    let settled = settled.filter(|_| pending.is_empty());
+    Some(Assessment { phase, settled })
 }
 
-fn job_settlement(reconciler: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
-    if job.live_runs().next().is_some() {
-        return None;
-    }
-    if reconciler.service.spec.schedule().is_some() {
-        return Some(Settled::Idle);
-    }
-    let end = job.run(job.iteration)?.end.as_ref()?;
-    match end.outcome {
-        Outcome::Failed => Some(Settled::Failed),
-        _ => (end.completed == 0).then_some(Settled::Idle),
-    }
+const fn starts_or_stops_task(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::CreateTask(_) | Change::ReplaceTask { .. } | Change::SetDesired { .. }
+    )
 }
 
-fn slots_settlement(reconciler: &ServiceReconciler<'_>) -> Option<Settled> {
-    if reconciler.service.stopped || update::advances(reconciler) {
-        return None;
-    }
-    let mut running = false;
-    let mut completed = false;
-    let mut failed = false;
-    for slot in reconciler.slots() {
-        if !expects_task(reconciler, slot) || restart::is_vacant(reconciler, slot) {
-            continue;
-        }
-        if restart::is_finished(reconciler, slot) {
-            match reconciler.in_slot(slot).next_back()?.status.state {
-                TaskState::Complete => completed = true,
-                _ => failed = true,
-            }
-        } else if reconciler
-            .in_slot(slot)
-            .any(|it| it.is_serving() && !reconciler.is_lost(it))
-        {
-            running = true;
-        } else {
-            return None;
-        }
-    }
-    if failed {
-        Some(Settled::Failed)
-    } else if completed {
-        Some(Settled::Completed)
-    } else {
-        let is_global = matches!(reconciler.service.spec.mode, Mode::Global(_));
-        (is_global && !running).then_some(Settled::Idle)
-    }
+/// Returns whether a slot has only tasks of earlier specs, and no paused update keeps them there.
+fn awaits_replacement(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
+    let rollout = reconciler.service.rollout.as_ref();
+    let desired = || reconciler.in_slot(slot).filter(|task| task.is_wanted());
+    reconciler.service.job.is_none()
+        && !rollout.is_some_and(|it| it.shown_state().is_paused())
+        && desired().next().is_some()
+        && desired().all(|task| !reconciler.is_clean(task))
+        && update::is_open(reconciler, slot)
 }
 
 /// Returns whether a slot should have a task. False for a global service's slot on a node that is

@@ -30,7 +30,7 @@ pub use autoscale::{
     autoscale, wake,
 };
 pub use clock::{ClockReading, SteadyClock, correct_report_times};
-pub use convergence::{Settled, current_tasks, settled};
+pub use convergence::{assess, current_tasks};
 pub use error_rate::{RequestCounts, check_error_rate, error_rate_limit};
 pub use explain::dry_run::{DryRun, Step, dry_run};
 pub use explain::filter_failures::{FilterFailure, Verdict};

@@ -14,7 +14,7 @@ use swarmr::api::control::{
 };
 use swarmr::api::wire::doctor::DriftReport;
 use swarmr::api::wire::planning::{DryRun, Explanation};
-use swarmr::api::wire::service::Settled;
+use swarmr::api::wire::service::Assessment;
 use swarmr::daemon::planning;
 use swarmr::message::image::{HeldImage, ImageHolder};
 use swarmr::message::load::{HistoryQuery, LoadHistory, Loads, Subject};
@@ -313,8 +313,8 @@ impl Control for FakeControl {
         swarmr::plan::current_tasks(state, service.id, self.now())
     }
 
-    fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
-        planning::settled(state, service, self.now())
+    fn assess(&self, state: &State, service: &Service) -> Option<Assessment> {
+        planning::assess(state, service, self.now())
     }
 
     fn rehearse(

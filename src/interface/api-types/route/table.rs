@@ -306,7 +306,7 @@ fn services() -> Vec<Endpoint> {
         get("/services/{}", Viewer).namespaced().to(|it| Route::ServiceInspect(it.name()),
             || summary("Returns a service.")
                 .flag("insertDefaults", "Fill unset fields with their default values.")
-                .flag("settled", "Include `Swarmr.Settled`, for clients that wait for the service.")
+                .flag("settled", "Include `Swarmr.Convergence` and `Swarmr.Settled`, for clients that wait for the service.")
                 .returns::<Service>()),
         get("/services/{}/logs", Viewer).namespaced().to(|it| Route::ServiceLogs(it.name()),
             || logs("Returns the logs of a service's tasks.")),

@@ -1,6 +1,6 @@
 //! Waits for a service to converge and displays its progress.
 //!
-//! This module polls the daemon. `tracker` turns snapshots and the time into lines and a verdict
+//! This module polls the daemon, which judges. `tracker` turns snapshots into lines and an outcome
 //! without I/O, and `draw` displays the lines. `poll` waits for operations on volumes.
 
 mod draw;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::service::UpdateStatus;
+use swarmr_api_types::service::{Convergence, UpdateStatus};
 use swarmr_api_types::task_detail::AWAITING_PORT;
 use swarmr_api_types::{Service, Task};
 use swarmr_client::api;
@@ -265,12 +265,15 @@ impl Watcher<'_> {
             snapshot.settled.is_none() && snapshot.tasks.iter().any(|it| it.state == "running");
         if view.wait_status == WaitStatus::Converged
             && is_running
-            && (self.operation.awaits_completion || self.is_migration(&service).await?)
+            && (self.operation.awaits_completion
+                || (snapshot.convergence.is_none() && self.is_migration(&service).await?))
         {
             self.operation.awaits_completion = true;
             view.wait_status = WaitStatus::Waiting;
         }
-        if self.operation.awaits_completion && snapshot.settled.is_none() {
+        let is_migrating =
+            snapshot.convergence == Some(Convergence::Migrating) && !service.spec.mode.is_job();
+        if (self.operation.awaits_completion || is_migrating) && snapshot.settled.is_none() {
             // Its task is meant to exit, so stability says nothing.
             view.lines.retain(|line| line.id != "verify");
         }
@@ -333,7 +336,7 @@ impl Watcher<'_> {
         })
     }
 
-    /// A migration that is still running may yet fail.
+    /// A migration that is still running may yet fail, and managers of 0.3.0 do not say that it is one.
     async fn is_migration(&self, service: &Service) -> Result<bool, Failure> {
         let spec = &*service.spec;
         let Some(stack) = spec

@@ -90,6 +90,7 @@ pub(super) fn snapshot(
                 message: update.message.clone(),
             }),
         paused_before: paused_before(service, operation).map(|it| it.message.clone()),
+        convergence: service.swarmr.convergence,
         settled: service.swarmr.settled,
         run: run_view(service, operation.run),
         monitor: if spec.mode.is_job() {

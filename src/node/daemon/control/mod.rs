@@ -15,7 +15,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use swarmr_api_types::planning::{DryRun, Explanation};
-use swarmr_api_types::service::Settled;
+use swarmr_api_types::service::Assessment;
 use swarmr_control::compute;
 use swarmr_control::daemon::NodeRequestError;
 use swarmr_control::daemon::{
@@ -290,8 +290,8 @@ impl Control for Daemon {
         swarmr_plan::current_tasks(state, service.id, self.cluster_time(state))
     }
 
-    fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
-        swarmr_preview::settled(state, service, self.cluster_time(state))
+    fn assess(&self, state: &State, service: &Service) -> Option<Assessment> {
+        swarmr_preview::assess(state, service, self.cluster_time(state))
     }
 
     fn rehearse(

@@ -1,6 +1,16 @@
 //! How far a service is from running its spec. The leader finishes releases by it, and the API shows it.
+//!
+//! A release and a command about one service, such as `service scale`, ask slightly different questions:
+//!
+//! | | Release | Command |
+//! |---|---|---|
+//! | An unfinished rollout | Decides the phase | Is ignored, because it may be that of an earlier command |
+//! | The slots | Are inferred from the tasks | Are those in which the planner expects a task |
+//! | An exit with 0 that is not restarted | Fails a server | Is a success |
+//! | A worker between two runs | Has converged | Is starting |
+//! | A task is monitored | From its start, and for longer after crashes | From when it was last found ready |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
 
@@ -41,6 +51,25 @@ pub enum Phase {
     /// Its last exit was at this time.
     CrashLooping(Timestamp),
     Failed(ReleaseFailureKind),
+}
+
+/// The reason why a service will start no further task, although fewer are running than a client
+/// would wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Settled {
+    /// The tasks that are not running have completed, and the restart policy does not restart them.
+    Completed,
+    /// A task has failed and is not restarted.
+    Failed,
+    /// No task is expected to run: no node is eligible, or a scheduled job is between runs.
+    Idle,
+}
+
+/// What a command that waits for one service is told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Assessment {
+    pub phase: Phase,
+    pub settled: Option<Settled>,
 }
 
 /// The phase of a service, with its reason.
@@ -100,6 +129,7 @@ impl State {
                 service,
                 since: progress.since,
                 now,
+                command_slots: None,
             };
             if service.spec_written > progress.index && service.was_rolled_back() {
                 assessor.failed_update(progress.since)
@@ -117,6 +147,7 @@ impl State {
                     service: it.service,
                     since: progress.since,
                     now,
+                    command_slots: None,
                 };
                 if let Some(failure) = assessor.broken_by_dependency(it, &updated) {
                     *it = failure;
@@ -138,8 +169,30 @@ impl State {
             service,
             since: now,
             now,
+            command_slots: None,
         }
         .assess()
+    }
+
+    /// Assesses a service for a command. `slots` are those that have a desired task, or whose restart
+    /// policy allows no other.
+    pub fn command_convergence(
+        &self,
+        service: &Service,
+        slots: &BTreeSet<Slot>,
+        now: Timestamp,
+    ) -> Assessment {
+        let assessor = Assessor {
+            state: self,
+            service,
+            since: now,
+            now,
+            command_slots: Some(slots),
+        };
+        Assessment {
+            phase: assessor.assess().phase,
+            settled: assessor.settled(),
+        }
     }
 
     /// Returns whether a service is meant to exit with 0 and run again, as a queue worker does after a number
@@ -211,26 +264,71 @@ struct Assessor<'a> {
     /// The start of the release. Earlier crashes count only if they form a loop.
     since: Timestamp,
     now: Timestamp,
+    /// Set if a command asks, and not a release.
+    command_slots: Option<&'a BTreeSet<Slot>>,
 }
 
 impl<'a> Assessor<'a> {
+    const fn is_for_command(&self) -> bool {
+        self.command_slots.is_some()
+    }
+
     fn assess(&self) -> Convergence<'a> {
         let service = self.service;
         if let Some(task) = self.state.running_migrations(service).first() {
-            let since = task.running_since.unwrap_or(task.status.applied_at);
-            return self.result(
-                Phase::Migrating(since),
-                "waiting for the migration to finish",
-                Some(task),
-            );
+            return self.migrating(task);
         }
         if service.stopped || service.is_skipped() || service.spec.schedule().is_some() {
             return self.converged(Timestamp::default());
         }
         match (&service.job, &service.rollout) {
             (Some(job), _) => self.job(job),
-            (None, Some(rollout)) if rollout.is_unfinished() => self.rollout(rollout),
+            (None, Some(rollout)) if rollout.is_unfinished() && !self.is_for_command() => {
+                self.rollout(rollout)
+            }
             _ => self.slots(),
+        }
+    }
+
+    fn settled(&self) -> Option<Settled> {
+        let service = self.service;
+        if service.is_skipped() {
+            return Some(Settled::Completed);
+        }
+        if let Some(job) = &service.job {
+            return self.settled_job(job);
+        }
+        let advances = |rollout: &Rollout| rollout.state.is_active() && rollout.hold.is_none();
+        if service.stopped || service.rollout.as_ref().is_some_and(advances) {
+            return None;
+        }
+        let tasks = self.newest_task_by_slot();
+        let is_global = matches!(service.spec.mode, Mode::Global(_));
+        let mut settled = (is_global && tasks.is_empty()).then_some(Settled::Idle);
+        for task in tasks.values() {
+            match self.slot(task).phase {
+                Phase::Failed(_) => settled = Some(Settled::Failed),
+                Phase::Converged(_) if task.has_ended() => {
+                    settled = settled.or(Some(Settled::Completed))
+                }
+                Phase::Converged(_) | Phase::Progressing | Phase::Migrating(_) => {}
+                _ => return None,
+            }
+        }
+        settled
+    }
+
+    fn settled_job(&self, job: &Job) -> Option<Settled> {
+        if job.live_runs().next().is_some() {
+            return None;
+        }
+        if self.service.spec.schedule().is_some() {
+            return Some(Settled::Idle);
+        }
+        let end = job.run(job.iteration)?.end.as_ref()?;
+        match end.outcome {
+            Outcome::Failed => Some(Settled::Failed),
+            _ => (end.completed == 0).then_some(Settled::Idle),
         }
     }
 
@@ -334,6 +432,7 @@ impl<'a> Assessor<'a> {
         let service = self.service;
         // An update that tolerates failures can complete while old tasks still serve.
         if let Some(rollout) = service.rollout.as_ref().filter(|it| it.failures > 0)
+            && !self.is_for_command()
             && !rollout.state.is_rollback()
             && task.spec_version != service.spec_version
             && service.spec.ordered().is_none()
@@ -345,7 +444,14 @@ impl<'a> Assessor<'a> {
                 self.last_exit(rollout.started_at),
             );
         }
-        if task.status.state == TaskState::Complete && self.may_finish() {
+        let may_finish = || {
+            if self.is_for_command() {
+                !task.is_wanted()
+            } else {
+                self.may_finish()
+            }
+        };
+        if task.status.state == TaskState::Complete && may_finish() {
             return self.converged(task.status.applied_at);
         }
         if !task.is_wanted() {
@@ -356,7 +462,8 @@ impl<'a> Assessor<'a> {
             return self.result(Phase::Failed(ReleaseFailureKind::Task), &detail, Some(task));
         }
         let crashed_after = self.longest_failed_run(task);
-        if task.restarts.count > 0
+        if !self.is_for_command()
+            && task.restarts.count > 0
             && task.restarts.streak == 0
             && crashed_after.is_none()
             && self.state.repeats(service, self.recent_exit(task))
@@ -367,15 +474,24 @@ impl<'a> Assessor<'a> {
         let Some(since) = task.running_since.filter(|_| is_serving) else {
             return self.pending(task);
         };
+        // A stack without releases has no migrations, but its dependants wait all the same.
+        if self.is_for_command() && service.spec.stack().is_some() && self.state.runs_once(service)
+        {
+            return self.migrating(task);
+        }
         // A completed rollout has monitored its tasks by its own policy.
         let completed_at = service.rollout.as_ref().and_then(|it| it.completed_at);
         let was_monitored = task.restarts.streak == 0
             && crashed_after.is_none()
             && task.in_rollout
             && completed_at.is_some_and(|at| at >= since);
-        // A task must outlive its predecessors to show that it does not crash as they did.
-        let to_outlive = crashed_after.max(self.longest_failed_startup(task));
-        let monitored_from = since + to_outlive.unwrap_or(Nanos::ZERO);
+        let monitored_from = if self.is_for_command() {
+            since.max(task.status.applied_at)
+        } else {
+            // A task must outlive its predecessors to show that it does not crash as they did.
+            let to_outlive = crashed_after.max(self.longest_failed_startup(task));
+            since + to_outlive.unwrap_or(Nanos::ZERO)
+        };
         if was_monitored
             || monitored_from + service.spec.update_policy().monitor + REPORT_LATENCY <= self.now
         {
@@ -579,6 +695,10 @@ impl<'a> Assessor<'a> {
     /// Leaves out the slots that were given up, such as those of a global service on lost nodes.
     fn newest_task_by_slot(&self) -> BTreeMap<Slot, &'a Task> {
         let mut newest = self.state.newest_tasks(self.service.id);
+        if let Some(slots) = self.command_slots {
+            newest.retain(|slot, _| slots.contains(slot));
+            return newest;
+        }
         let never_restarts = never_restarts(&self.service.spec);
         newest.retain(|slot, task| {
             // Such a task gets no successor when it loses its node.
@@ -607,6 +727,15 @@ impl<'a> Assessor<'a> {
 
     fn tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
         self.state.tasks_of(self.service.id).map(|task| &**task)
+    }
+
+    fn migrating(&self, task: &'a Task) -> Convergence<'a> {
+        let since = task.running_since.unwrap_or(task.status.applied_at);
+        self.result(
+            Phase::Migrating(since),
+            "waiting for the migration to finish",
+            Some(task),
+        )
     }
 
     fn converged(&self, at: Timestamp) -> Convergence<'a> {

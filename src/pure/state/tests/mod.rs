@@ -7,6 +7,7 @@ mod audit;
 mod certificates;
 mod clients;
 mod clock;
+mod convergence;
 mod disk_pressure;
 mod entry_point;
 mod fence;

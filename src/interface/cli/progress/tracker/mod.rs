@@ -1,4 +1,5 @@
-//! Decides what a waiting command displays and when it finishes. Pure: no clock, no I/O.
+//! Turns what a manager reports about a service into the lines and the outcome of a waiting command.
+//! Pure: no clock, no I/O.
 
 mod tasks;
 
@@ -6,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarmr_api_types::format::size;
-use swarmr_api_types::service::Settled;
+use swarmr_api_types::service::{Convergence, Settled};
 
 use tasks::{
     has_failed, is_expected_wait, is_stuck, newest_by_slot, position, position_of_running, progress,
@@ -25,6 +26,8 @@ pub(super) struct Snapshot {
     /// The message of an earlier update that is paused. If set, `tasks` includes tasks of all
     /// specs.
     pub(super) paused_before: Option<String>,
+    /// The manager's judgement. Managers of 0.3.0 send none.
+    pub(super) convergence: Option<Convergence>,
     /// Set if no further task will start.
     pub(super) settled: Option<Settled>,
     /// How long the service must stay converged.
@@ -211,7 +214,7 @@ impl Tracker {
         View { lines, wait_status }
     }
 
-    /// Returns whether the goal has held for the whole monitoring period, and adds a status line.
+    /// Returns whether the service has converged, and adds a status line.
     fn check_convergence(
         &mut self,
         snapshot: &Snapshot,
@@ -220,24 +223,38 @@ impl Tracker {
         now: Duration,
         lines: &mut Vec<Line>,
     ) -> bool {
-        if expected != Some(reached) {
-            self.detected_failure |= self.converged_since.is_some();
-            self.converged_since = None;
-            if self.detected_failure {
-                lines.push(Line::plain("verify", "Detected task failure".to_owned()));
+        let left = self.count_down(snapshot.monitor, expected == Some(reached), now);
+        let has_converged = match snapshot.convergence {
+            // A change that starts no task is watched for the monitor time too.
+            Some(convergence) => convergence == Convergence::Converged && now >= snapshot.monitor,
+            None => left == Some(Duration::ZERO),
+        };
+        let text = match left {
+            _ if has_converged => format!("Service {} converged", snapshot.name),
+            Some(left) => {
+                let left = left.as_millis().div_ceil(1000).max(1);
+                format!("Waiting {left} seconds to verify that tasks are stable...")
             }
-            return false;
-        }
-        let since = *self.converged_since.get_or_insert(now);
-        let held = now.saturating_sub(since);
-        let text = if held >= snapshot.monitor {
-            format!("Service {} converged", snapshot.name)
-        } else {
-            let left = (snapshot.monitor - held).as_millis().div_ceil(1000);
-            format!("Waiting {left} seconds to verify that tasks are stable...")
+            None if self.detected_failure => "Detected task failure".to_owned(),
+            None => return false,
         };
         lines.push(Line::plain("verify", text));
-        held >= snapshot.monitor
+        has_converged
+    }
+
+    /// Returns what is left of the monitor time since all lines show their goal, if they do.
+    fn count_down(
+        &mut self,
+        monitor: Duration,
+        is_reached: bool,
+        now: Duration,
+    ) -> Option<Duration> {
+        if !is_reached {
+            self.detected_failure |= self.converged_since.take().is_some();
+            return None;
+        }
+        let since = *self.converged_since.get_or_insert(now);
+        Some(monitor.saturating_sub(now.saturating_sub(since)))
     }
 
     fn task_lines(

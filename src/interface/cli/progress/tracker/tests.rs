@@ -24,6 +24,7 @@ fn replicas(expected: u64, states: &[&str]) -> Snapshot {
         update: None,
         monitor: MONITOR,
         paused_before: None,
+        convergence: None,
         settled: None,
         run: None,
         tasks: (1..)
@@ -79,6 +80,30 @@ fn a_service_must_stay_converged_for_its_monitor_time() {
     let view = tracker.evaluate(&up, at(6));
     assert_eq!(view.wait_status, WaitStatus::Converged);
     assert_eq!(texts(&view)[3], "verify: Service web converged");
+}
+
+#[test]
+fn the_manager_decides_when_a_service_has_converged() {
+    for (convergence, state, seconds, expected) in [
+        (Convergence::Converged, "running", 5, WaitStatus::Converged),
+        (Convergence::Converged, "starting", 5, WaitStatus::Converged),
+        (Convergence::Converged, "running", 4, WaitStatus::Waiting),
+        (Convergence::Progressing, "running", 60, WaitStatus::Waiting),
+        (Convergence::Migrating, "running", 60, WaitStatus::Waiting),
+        (Convergence::Unknown, "running", 60, WaitStatus::Waiting),
+    ] {
+        let snapshot = Snapshot {
+            convergence: Some(convergence),
+            ..replicas(1, &[state])
+        };
+        let mut tracker = Tracker::new(false);
+        tracker.evaluate(&snapshot, at(0));
+        let view = tracker.evaluate(&snapshot, at(seconds));
+        assert_eq!(
+            view.wait_status, expected,
+            "{convergence:?} {state} {seconds}"
+        );
+    }
 }
 
 #[test]

@@ -122,13 +122,15 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         }
         service.spec = wire::service::insert_defaults(&spec).into();
     }
-    let settled = || compute::in_place(|| api.control.settled(&state, found));
+    let assess = || compute::in_place(|| api.control.assess(&state, found));
     if req.query.strict_flag("settled")? {
-        service.swarmr.settled = settled();
+        let assessment = assess();
+        service.swarmr.convergence = assessment.map(|it| it.convergence);
+        service.swarmr.settled = assessment.and_then(|it| it.settled);
     }
     if !insert_defaults && docker_wait::is_docker_cli(&req.headers) {
         docker_wait::fail_if_rolled_back(&mut service, found, &state);
-        docker_wait::end(&mut service, settled());
+        docker_wait::end(&mut service, assess().and_then(|it| it.settled));
     }
     reply::ok(&service)
 }
