@@ -277,3 +277,15 @@ pub(super) fn host_config() -> Vec<Op> {
         login: None,
     }]
 }
+
+pub(super) fn waiting_rollout() -> Op {
+    let message = "update is waiting for the update of service db";
+    Op::Plan(vec![Change::SetRollout {
+        service: WEB,
+        spec_version: 1,
+        rollout: Box::new(Rollout {
+            has_unmet_dependency: true,
+            ..Rollout::started(RolloutState::Updating, 1, Timestamp(7_000), message)
+        }),
+    }])
+}

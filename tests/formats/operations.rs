@@ -46,6 +46,7 @@ fn operation_format_is_compatible_with_releases() {
         }],
         super::pod_settings::idle_pause(),
         vec![super::releases::commit().into()],
+        vec![super::later::waiting_rollout()],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

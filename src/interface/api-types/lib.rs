@@ -48,6 +48,7 @@ pub mod service;
 pub mod status;
 pub mod task;
 pub mod task_detail;
+pub mod task_reason;
 pub mod token;
 pub mod trust;
 pub mod upgrade;

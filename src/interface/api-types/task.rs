@@ -14,6 +14,7 @@ use crate::attachment::AttachedNetwork;
 use crate::job::JobIteration;
 use crate::task_detail;
 pub use crate::task_detail::{PreviousContainer, TaskContainerStatus, TaskExtension};
+use crate::task_reason::TaskReason;
 pub use swarmr_state::objects::task::ContainerPhase as TaskContainerState;
 
 /// One task.
@@ -54,8 +55,8 @@ pub struct Task {
     /// Always `null`, because cluster volumes are not implemented yet.
     #[serde(default)]
     pub volumes: Option<Vec<serde_json::Value>>,
-    /// Present only if the task has several containers or probes, restarts in place, or was
-    /// preempted.
+    /// Present only if the task has several containers or probes, restarts in place, was
+    /// preempted, or has a `Reason`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarmr: Option<Box<TaskExtension>>,
 }
@@ -75,6 +76,12 @@ impl Task {
     pub fn not_ready_reason(&self) -> Option<&str> {
         let reason = self.swarmr.as_ref()?.not_ready_reason.as_str();
         Some(reason).filter(|it| !it.is_empty())
+    }
+
+    /// Returns the meaning of `Status.Err`.
+    pub fn reason(&self) -> Option<TaskReason> {
+        let sent = self.swarmr.as_ref().and_then(|it| it.reason);
+        sent.or_else(|| TaskReason::decode(&self.status.err))
     }
 
     /// Returns its containers. The list is empty for a task without the `Swarmr` field.

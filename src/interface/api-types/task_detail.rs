@@ -1,4 +1,4 @@
-//! A task's `Swarmr` field: its readiness, its containers and its preemption.
+//! A task's `Swarmr` field: its readiness, its containers, its preemption and the meaning of its error.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use swarmr_spec::nullable::is_default;
 use swarmr_state::State;
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, TaskState};
 
-pub use swarmr_state::objects::task::{AWAITING_PORT, PULL_FAILED, UNUSABLE_REPLICA};
+use crate::task_reason::TaskReason;
 
 /// The detail of a log line that names its container, with `all-containers=true`.
 pub const CONTAINER_DETAIL: &str = swarmr_spec::container::LABEL_CONTAINER;
@@ -35,6 +35,9 @@ pub struct TaskExtension {
     pub ready: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub not_ready_reason: String,
+    /// The meaning of `Status.Err`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<TaskReason>,
     /// Whether the task was stopped to free capacity for a task of higher priority.
     #[serde(skip_serializing_if = "is_default")]
     pub preempted: bool,
@@ -105,15 +108,17 @@ pub(crate) fn preemptor<'a>(task: &swarmr_state::Task, state: &'a State) -> Opti
 /// Returns `None` for a task that Docker's fields describe completely.
 pub(crate) fn render(task: &swarmr_state::Task, state: &State) -> Option<TaskExtension> {
     let detail = task.detail();
-    if detail.is_none() && task.preempted_by.is_none() {
+    let reason = TaskReason::of(task);
+    if detail.is_none() && task.preempted_by.is_none() && reason.is_none() {
         return None;
     }
     let ready = task.status.state == TaskState::Running && task.is_ready();
-    let reason = detail.filter(|_| !ready && !task.has_ended());
+    let unready = detail.filter(|_| !ready && !task.has_ended());
     let containers = detail.into_iter().flat_map(|detail| &detail.containers);
     Some(TaskExtension {
         ready,
-        not_ready_reason: reason.map_or_else(String::new, |it| it.reason.clone()),
+        not_ready_reason: unready.map_or_else(String::new, |it| it.reason.clone()),
+        reason,
         preempted: task.preempted_by.is_some(),
         preempted_by: preemptor(task, state).unwrap_or_default().to_owned(),
         containers: containers

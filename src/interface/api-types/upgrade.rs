@@ -3,5 +3,5 @@
 pub use swarmr_protocol::upgrade::{
     ARTIFACT_BYTES_MAX, ArtifactFormat, CHUNK_BYTES, DaemonHealth, NodeInstallation,
     PreparedProgram, UpgradeArtifact, UpgradeOrder, UpgradePhase, UpgradeProgress, UpgradeReport,
-    UpgradeStep,
+    UpgradeStep, is_busy,
 };

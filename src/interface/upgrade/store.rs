@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::upgrade::{
-    ARTIFACT_BYTES_MAX, ArtifactChunk, ArtifactFormat, CHUNK_BYTES, UpgradeArtifact, UpgradeOrder,
-    UpgradePhase, UpgradeProgress,
+    ARTIFACT_BYTES_MAX, ArtifactChunk, ArtifactFormat, CHUNK_BYTES, TRANSFER_IN_PROGRESS,
+    UPGRADE_IN_PROGRESS, UpgradeArtifact, UpgradeOrder, UpgradePhase, UpgradeProgress,
 };
 use swarmr_spec::Digest;
 
@@ -69,7 +69,9 @@ impl Store {
     /// Takes the lock, which a switch holds from its start to its end.
     pub(crate) fn lock(&self) -> Result<File> {
         let lock = self.try_lock()?;
-        lock.context("another upgrade is in progress on this node: wait until it has finished")
+        lock.with_context(|| {
+            format!("{UPGRADE_IN_PROGRESS} on this node: wait until it has finished")
+        })
     }
 
     fn try_lock(&self) -> Result<Option<File>> {
@@ -146,7 +148,7 @@ impl Store {
         };
         ensure!(
             file.metadata()?.len() == chunk.offset,
-            "another client is sending it at the same time"
+            "{TRANSFER_IN_PROGRESS} it at the same time"
         );
         file.write_all(&chunk.bytes)?;
         if chunk.is_last {

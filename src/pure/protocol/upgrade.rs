@@ -13,6 +13,17 @@ pub const ARTIFACT_BYTES_MAX: u64 = 1 << 30;
 /// The size of the parts in which an artifact is sent.
 pub const CHUNK_BYTES: usize = 1 << 20;
 
+/// Part of a node's error while it switches programs.
+pub const UPGRADE_IN_PROGRESS: &str = "another upgrade is in progress";
+/// Part of a node's error while it receives the same artifact from elsewhere.
+pub const TRANSFER_IN_PROGRESS: &str = "another client is sending";
+
+/// Returns whether a node's error ends by itself. Errors travel as text, also from the release that is
+/// being replaced, so these words are part of the protocol.
+pub fn is_busy(error: &str) -> bool {
+    error.contains(UPGRADE_IN_PROGRESS) || error.contains(TRANSFER_IN_PROGRESS)
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ArtifactFormat {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use swarmr_api_types::format::{age, natural, ports};
 use swarmr_api_types::task::DesiredState;
+use swarmr_api_types::task_reason::TaskReason;
 use swarmr_api_types::{Service, Task};
 use swarmr_client::api;
 use swarmr_spec::service::PublishMode;
@@ -190,8 +191,11 @@ fn has_status(task: &Task, status: &str) -> bool {
     match status {
         "exited" => TERMINAL_STATES.contains(&state.as_str()),
         "restarting" => {
-            let reasons = ["restarting at", "restart delay"];
-            is_current(task) && reasons.iter().any(|it| task.status.err.starts_with(it))
+            is_current(task)
+                && matches!(
+                    task.reason(),
+                    Some(TaskReason::CrashLoop | TaskReason::RestartDelay)
+                )
         }
         _ => state == status,
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::service::{Convergence, UpdateStatus};
-use swarmr_api_types::task_detail::AWAITING_PORT;
+use swarmr_api_types::task_reason::TaskReason;
 use swarmr_api_types::{Service, Task};
 use swarmr_client::api;
 use swarmr_client::deploy::{runs_once, stack_services};
@@ -280,9 +280,9 @@ impl Watcher<'_> {
         self.renderer.paint(&view.lines);
         if matches!(view.wait_status, WaitStatus::Converged) {
             // Warn about closed ports and images that could not be refreshed, even with --quiet.
-            let errors = snapshot.tasks.iter().filter(|task| task.state == "running");
-            let errors: BTreeSet<&str> = errors.map(|task| task.error.as_str()).collect();
-            for warning in errors.iter().filter(|error| error.starts_with("warning: ")) {
+            let running = snapshot.tasks.iter().filter(|task| task.state == "running");
+            let warned = running.filter(|task| task.reason == Some(TaskReason::Warning));
+            for warning in BTreeSet::from_iter(warned.map(|task| task.error.as_str())) {
                 self.context.say(warning);
             }
         }
@@ -372,7 +372,7 @@ impl Watcher<'_> {
         let task = snapshot
             .tasks
             .iter()
-            .find(|it| it.state == "starting" && it.error.starts_with(AWAITING_PORT))?;
+            .find(|it| it.state == "starting" && it.reason == Some(TaskReason::AwaitingPort))?;
         let failure = Failure::new(
             Exit::TimedOut,
             format!("timed out after {deadline} of {}", task.error),

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarmr_api_types::service::{HoldReason, UpdateStatus};
+use swarmr_api_types::task_reason::TaskReason;
 use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::Mode;
+use swarmr_state::encoding::messages::ReportedReason;
 
 use super::tracker::{Goal, RunView, Snapshot, TaskView, Update};
 use super::{Operation, update_start_time};
@@ -18,6 +20,12 @@ pub(crate) fn task_error(task: &Task) -> &str {
         Some(reason) if task.status.err.is_empty() && is_live && !task.is_ready() => reason,
         _ => &task.status.err,
     }
+}
+
+/// Returns the meaning of [`task_error`].
+fn task_reason(task: &Task) -> Option<TaskReason> {
+    let reported = || ReportedReason::decode(task_error(task)).map(TaskReason::from);
+    task.reason().or_else(reported)
 }
 
 fn is_unready(task: &Task) -> bool {
@@ -116,6 +124,7 @@ pub(super) fn snapshot(
                     word(&task.status.state)
                 },
                 error: task_error(task).to_owned(),
+                reason: task_reason(task),
             })
             .collect(),
     }

@@ -7,9 +7,10 @@ use swarmr_api_types::format::word;
 use swarmr_api_types::service;
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::{Mode, Nanos, Timestamp};
+use swarmr_state::encoding::messages::ReportedReason;
 use swarmr_state::objects::job::Outcome;
 use swarmr_state::objects::service::{Hold, Rollout};
-use swarmr_state::objects::task::{DesiredState, TaskState, UNUSABLE_REPLICA, Waiting};
+use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Job, Service, State, Task};
 
 use super::MAX_PROBLEMS;
@@ -275,7 +276,9 @@ fn stuck_reason(task: &Task) -> Option<(&'static Kind, String)> {
             format!("crash loop, last exit: {}", crash_loop.last),
         )),
         Some(waiting) => Some((TASKS_PENDING, waiting.to_string())),
-        None if task.has_failed() || task.status.err.contains(UNUSABLE_REPLICA) => {
+        None if task.has_failed()
+            || task.reported_reason() == Some(ReportedReason::UnusableReplica) =>
+        {
             let err = task.status.err.to_string();
             (!err.is_empty()).then_some((TASKS_PENDING, err))
         }

@@ -5,6 +5,7 @@ use swarmr_runtime::RuntimeError;
 use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::image::familiar;
 use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
+use swarmr_state::encoding::messages::WARNING;
 use swarmr_state::objects::task::{PULL_FAILED, TaskState};
 use tokio::sync::watch;
 
@@ -30,7 +31,7 @@ impl Worker {
     pub(super) fn or_warning(&self, err: String) -> String {
         match self.readiness.warning().or(self.image_warning.as_deref()) {
             Some(warning) if err.is_empty() && self.record.state == TaskState::Running => {
-                format!("warning: {warning}")
+                format!("{WARNING}{warning}")
             }
             _ => err,
         }

@@ -381,6 +381,9 @@ impl Change {
     /// a change that needs more than the cluster's level.
     const fn needs(&self) -> ClusterVersion {
         match self {
+            Self::SetRollout { rollout, .. } if rollout.has_unmet_dependency => {
+                Feature::RolloutDependencies.level()
+            }
             Self::CreateTask(_)
             | Self::ReplaceTask { .. }
             | Self::Assign { .. }

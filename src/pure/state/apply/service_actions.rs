@@ -145,6 +145,7 @@ fn resume(service: &mut Service, at: Timestamp) -> Result<bool, Rejected> {
         rollout.overdue.clear();
     }
     rollout.message = format!("{} resumed", rollout.noun());
+    rollout.has_unmet_dependency = false;
     rollout.state = if rollout.state.is_rollback() {
         RolloutState::RollbackStarted
     } else {

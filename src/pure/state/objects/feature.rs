@@ -66,6 +66,8 @@ features! {
             "[Comparing the managers' states, and following a manager that went back in \
              time](operations.md#what-may-be-done-to-a-managers-disk)",
             until_then: "Only the managers' logs are compared. Nodes that refuse their leader are reported.";
+        /// A rollout records that it waits for another service.
+        RolloutDependencies;
     }
 
     FIFTH "swarmr 0.3.0" {

@@ -8,8 +8,9 @@ use swarmr_spec::extension::ContainerRole;
 use swarmr_spec::job_policy::{PodFailureAction, PodFailureRule};
 
 use super::job::Run;
-use super::task::{ContainerReport, Deletion, DesiredState, EVICTED, Task, TaskState};
+use super::task::{ContainerReport, Deletion, DesiredState, Task, TaskState};
 use crate::State;
+use crate::encoding::messages::ReportedReason;
 
 /// The results of a run's tasks.
 #[derive(Debug, Default)]
@@ -100,7 +101,7 @@ fn was_disrupted(task: &Task) -> bool {
         && (!task.has_failed() || task.displaced.is_some() || task.preempted_by.is_some());
     was_moved
         || task.deletion == Some(Deletion::Evicted)
-        || task.status.err.as_str().starts_with(EVICTED)
+        || task.reported_reason() == Some(ReportedReason::Evicted)
 }
 
 fn match_rule<'a>(

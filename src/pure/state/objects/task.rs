@@ -13,6 +13,7 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::container::ContainerId;
 use super::meta::Meta;
+use crate::encoding::messages::ReportedReason;
 use crate::encoding::rare::{DefaultBox, SharedDefault};
 use crate::encoding::text::Text;
 use crate::objects::claims::Claims;
@@ -22,6 +23,9 @@ use crate::{Feature, State};
 pub use super::quota::QuotaWait;
 pub use super::task_detail::{ContainerPhase, ContainerReport, PreviousContainer, TaskDetail};
 pub use super::waiting::{CrashLoop, Fence, NodeRejection, Replacement, Waiting};
+pub use crate::encoding::messages::{
+    AWAITING_PORT, EVICTED, PAUSED, PREPARED, PULL_FAILED, UNUSABLE_REPLICA,
+};
 
 /// One task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,19 +99,6 @@ pub enum Displaced {
     Revocable,
     Final,
 }
-
-/// The beginning of the error of a task that its node has stopped for using too much disk space.
-pub const EVICTED: &str = "evicted: ";
-/// How the error of a task begins that is starting and has a closed port.
-pub const AWAITING_PORT: &str = "waiting for the application to listen on its";
-/// How the error of a task begins whose image could not be obtained.
-pub const PULL_FAILED: &str = "cannot pull image";
-/// Part of the error of a task that waits for a failover which cannot finish.
-pub const UNUSABLE_REPLICA: &str = "the replica is unusable";
-/// The status message of a task that has all that it needs in order to start.
-pub const PREPARED: &str = "prepared";
-/// The status message of a running task that its node has paused because it is idle.
-pub const PAUSED: &str = "paused";
 
 impl Task {
     /// Returns whether its desired state is ready or running.
@@ -199,6 +190,16 @@ impl Task {
     /// connection is what resumes it.
     pub fn is_paused(&self) -> bool {
         self.status.state == TaskState::Running && self.status.message.as_str() == PAUSED
+    }
+
+    /// Returns whether its node has reported that only its start is left.
+    pub fn is_reported_prepared(&self) -> bool {
+        self.status.message.as_str() == PREPARED
+    }
+
+    /// Returns what its node's error means, if a program needs to know.
+    pub fn reported_reason(&self) -> Option<ReportedReason> {
+        ReportedReason::decode(&self.status.err)
     }
 
     /// Returns whether it passed its readiness checks. A task that reports none counts as ready.

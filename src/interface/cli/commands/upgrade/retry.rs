@@ -35,13 +35,6 @@ pub(super) fn may_be_restarting(failure: &Failure) -> bool {
     )
 }
 
-/// Nodes report their errors only as text.
 pub(super) fn is_busy(failure: &Failure) -> bool {
-    let reasons = [
-        "another upgrade is in progress",
-        "another client is sending",
-    ];
-    reasons
-        .into_iter()
-        .any(|reason| failure.message.contains(reason))
+    swarmr_api_types::upgrade::is_busy(&failure.message)
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use swarmr_api_types::Task;
 use swarmr_api_types::format::age;
 use swarmr_api_types::protection::{FailoverPlan, RequestOutcome};
-use swarmr_api_types::task_detail::UNUSABLE_REPLICA;
+use swarmr_api_types::task_reason::TaskReason;
 use swarmr_client::api;
 use swarmr_spec::{Nanos, NodeId};
 
@@ -173,8 +173,8 @@ async fn wait_for_service(
     progress::wait(context, name, operation, &wait.remaining()).await
 }
 
-/// Returns why a task has not started on the new node, if that has reported a reason.
-async fn new_task_error(context: &Context, plan: &FailoverPlan) -> Result<Option<String>, Failure> {
+/// Returns a task for which the new node has reported why it has not started.
+async fn blocked_task(context: &Context, plan: &FailoverPlan) -> Result<Option<Task>, Failure> {
     for service in &plan.services {
         let filters = [("service".to_owned(), service.clone())];
         for task in context.call(api::tasks::list().filters(&filters)).await? {
@@ -182,7 +182,7 @@ async fn new_task_error(context: &Context, plan: &FailoverPlan) -> Result<Option
                 && matches!(word(&task.desired_state).as_str(), "ready" | "running")
                 && !task.status.err.is_empty()
             {
-                return Ok(Some(task.status.err));
+                return Ok(Some(task));
             }
         }
     }
@@ -203,11 +203,11 @@ async fn wait_for_promotion(
         if !is_pending {
             return Ok(Step::Done(Ok(volume)));
         }
-        Ok(match new_task_error(context, plan).await? {
-            Some(error) if error.contains(UNUSABLE_REPLICA) => {
-                Step::Done(Err(Failure::error(error)))
+        Ok(match blocked_task(context, plan).await? {
+            Some(task) if task.reason() == Some(TaskReason::UnusableReplica) => {
+                Step::Done(Err(Failure::error(task.status.err)))
             }
-            error => waiting(name, error.as_ref().unwrap_or(&reason)),
+            task => waiting(name, task.as_ref().map_or(&reason, |it| &it.status.err)),
         })
     };
     let volume = wait.until(poll).await??;

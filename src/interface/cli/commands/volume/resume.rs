@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
-use swarmr_api_types::task_detail::PULL_FAILED;
+use swarmr_api_types::task_reason::TaskReason;
 use swarmr_api_types::volume::{Volume, VolumeList};
 use swarmr_api_types::{Service, Task};
 use swarmr_client::api;
@@ -385,7 +385,7 @@ async fn lacks_image(context: &Context, service: &Service) -> Result<bool, Failu
         .iter()
         .filter(|task| matches!(word(&task.status.state).as_str(), "rejected" | "failed"))
         .max_by_key(|task| task.meta.created_at)
-        .is_some_and(|task| task.status.err.contains(PULL_FAILED)))
+        .is_some_and(|task| task.reason() == Some(TaskReason::PullFailed)))
 }
 
 async fn wait(context: &Context, service: &Service, flags: &ProgressFlags) -> Result<(), Failure> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use swarmr_api_types::format::size;
 use swarmr_api_types::service::{Convergence, Settled};
+use swarmr_api_types::task_reason::TaskReason;
 
 use tasks::{
     has_failed, is_expected_wait, is_stuck, newest_by_slot, position, position_of_running, progress,
@@ -75,6 +76,7 @@ pub(super) struct TaskView {
     pub(super) desired: String,
     pub(super) state: String,
     pub(super) error: String,
+    pub(super) reason: Option<TaskReason>,
 }
 
 /// The lines to display, and whether to keep waiting.
@@ -268,7 +270,7 @@ impl Tracker {
             let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
             for task in tasks
                 .values()
-                .filter(|task| !task.error.is_empty() && !is_expected_wait(&task.error))
+                .filter(|task| !task.error.is_empty() && !is_expected_wait(task))
             {
                 *reasons.entry(&task.error).or_default() += 1;
             }
@@ -380,7 +382,7 @@ fn task_line(id: &str, task: Option<&TaskView>, rolls_back: bool) -> Line {
     let Some(task) = task else {
         return Line::plain(id, String::new());
     };
-    if !task.error.is_empty() && !is_expected_wait(&task.error) {
+    if !task.error.is_empty() && !is_expected_wait(task) {
         return Line::plain(id, task.error.clone());
     }
     let position = position(&task.state);

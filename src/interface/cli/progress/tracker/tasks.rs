@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarmr_api_types::task_reason::TaskReason;
+
 use super::{Goal, TaskView};
 
 /// Returns the number of tasks that have reached the goal, and the total if it is known.
@@ -66,15 +68,13 @@ pub(super) fn position(state: &str) -> u64 {
 }
 
 /// Returns whether the wait is a normal part of an update and ends without intervention.
-pub(super) fn is_expected_wait(reason: &str) -> bool {
-    [
-        "waiting for task",
-        "waiting for its health check",
-        "restart delay",
-    ]
-    .iter()
-    .any(|ordinary| reason.starts_with(ordinary))
-        && !reason.starts_with("waiting for tasks on node")
+pub(super) const fn is_expected_wait(task: &TaskView) -> bool {
+    matches!(
+        task.reason,
+        Some(
+            TaskReason::AwaitingPredecessor | TaskReason::AwaitingHealth | TaskReason::RestartDelay
+        )
+    )
 }
 
 pub(super) fn has_failed(task: &TaskView) -> bool {
@@ -88,16 +88,12 @@ pub(super) fn is_stuck(task: &TaskView) -> bool {
 
 impl TaskView {
     pub(in crate::progress) fn is_crash_looping(&self) -> bool {
-        should_run(self) && self.error.starts_with("restarting at")
+        should_run(self) && self.reason == Some(TaskReason::CrashLoop)
     }
 }
 
-/// Returns whether the task is waiting for a node, including the node that holds its volume, or for
-/// its namespace's quota.
 pub(super) fn is_unschedulable(task: &TaskView) -> bool {
-    let reasons = ["no suitable node", "quota ", "volume ", "its node is down"];
-    reasons.iter().any(|reason| task.error.starts_with(reason))
-        && !task.error.contains(" is moving from ")
+    task.reason == Some(TaskReason::Unschedulable)
 }
 
 pub(super) fn position_of_running() -> u64 {

@@ -14,6 +14,7 @@ fn task(slot: u64, state: &str) -> TaskView {
         desired: "running".into(),
         state: state.into(),
         error: String::new(),
+        reason: None,
     }
 }
 
@@ -227,6 +228,7 @@ fn an_unschedulable_task_shows_its_reason() {
     let mut tracker = Tracker::new(false);
     let mut snapshot = replicas(2, &["running", "pending"]);
     snapshot.tasks[1].error = "no suitable node (insufficient resources on 3 nodes)".into();
+    snapshot.tasks[1].reason = Some(TaskReason::Unschedulable);
     let view = tracker.evaluate(&snapshot, at(0));
     assert_eq!(view.wait_status, WaitStatus::Waiting);
     assert_eq!(
@@ -251,6 +253,7 @@ fn desired_task_represents_its_slot() {
         desired: "shutdown".into(),
         state: "failed".into(),
         error: "exit 1".into(),
+        reason: None,
         slot: "1".into(),
     });
     let view = tracker.evaluate(&snapshot, at(0));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmr_runtime::Phase;
 use swarmr_spec::extension::ContainerRole;
-use swarmr_state::objects::task::AWAITING_PORT;
+use swarmr_state::encoding::messages::{AWAITING_HEALTH, AWAITING_PORT};
 use swarmr_state::objects::task::{ContainerPhase, ContainerReport, ContainerStatus, TaskDetail};
 use tokio::time::Instant;
 
@@ -195,7 +195,7 @@ fn reason<'a>(
         _ if role == ContainerRole::Init => "waiting for it to complete",
         Status::Ready => "",
         _ if !checks.reason.is_empty() => &checks.reason,
-        _ if record.awaits_health() => "waiting for its health check to pass",
+        _ if record.awaits_health() => AWAITING_HEALTH,
         _ => "starting",
     })
 }

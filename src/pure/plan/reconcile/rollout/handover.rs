@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use swarmr_state::objects::service::Hold;
-use swarmr_state::objects::task::{DesiredState, PREPARED, TaskState, Waiting};
+use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Feature, Task};
 
 use super::strategy::Strategy;
@@ -102,6 +102,5 @@ fn is_prepared(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let has_init_containers = !spec.inheriting_init_containers().is_empty();
     let node = task.node.and_then(|id| reconciler.state.node(id));
     let is_older = node.is_some_and(|node| !node.description.supports(Feature::PreparedPods));
-    *task.status.message == *PREPARED
-        || (is_older && (has_init_containers || spec.uses_pod_features()))
+    task.is_reported_prepared() || (is_older && (has_init_containers || spec.uses_pod_features()))
 }

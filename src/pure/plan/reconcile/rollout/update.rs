@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder, UpdatePolicy};
-use swarmr_state::Task;
+use swarmr_state::encoding::messages::rollback_cause;
 use swarmr_state::objects::dependency::Unmet;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
+use swarmr_state::{Feature, Task};
 
 use super::flight::{self, InFlightSlots, Progress};
 use super::strategy::{Pacer, Strategy};
@@ -154,19 +155,20 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     }
 }
 
-/// Puts the dependency that an update waits for into its message.
+/// Records that an update waits for a dependency, and names that in its message.
 fn show_dependency(reconciler: &mut ServiceReconciler<'_>, unmet: Option<&Unmet>) {
+    let is_recorded = reconciler.state.supports(Feature::RolloutDependencies);
     let Some(rollout) = reconciler.rollout.as_mut().filter(|it| it.hold.is_none()) else {
         return;
     };
-    let waiting = format!("{} is ", rollout.noun());
     match unmet {
-        Some(unmet) => rollout.message = format!("{waiting}{unmet}"),
-        None if rollout.message.starts_with(&waiting) => {
+        Some(unmet) => rollout.message = format!("{} is {unmet}", rollout.noun()),
+        None if rollout.awaits_dependency() => {
             rollout.message = format!("{} in progress", rollout.noun());
         }
         None => {}
     }
+    rollout.has_unmet_dependency = is_recorded && unmet.is_some();
 }
 
 /// Returns how long the settled slots are monitored. Only an update waits for its error rate.
@@ -363,7 +365,7 @@ fn record(
 
 fn complete(rollout: &mut Rollout, now: Timestamp) {
     // A failed task shows its own error. Other causes would be lost, as a rollback can complete at once.
-    rollout.message = match rollout.message.strip_prefix("update rolled back because ") {
+    rollout.message = match rollback_cause(&rollout.message) {
         Some(cause) => format!("rollback completed; the update failed because {cause}"),
         None => format!("{} completed", rollout.noun()),
     };

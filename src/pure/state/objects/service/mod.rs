@@ -20,6 +20,7 @@ use super::registry_auth::RegistryAuths;
 use super::revision::Revision;
 use super::scaling::Scaling;
 use super::task::Slot;
+use crate::encoding::messages::names_dependency;
 pub(crate) use policy::redeploys;
 use stored::Stored;
 
@@ -208,6 +209,9 @@ pub struct Rollout {
     /// Whether it is a restart, which replaces tasks with equivalent ones.
     #[serde(default)]
     pub restart: bool,
+    /// Whether it waits for another service. Recorded from format level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unmet_dependency: bool,
 }
 
 /// The reason why a rollout is not progressing.
@@ -273,6 +277,7 @@ impl Rollout {
             overdue: BTreeSet::new(),
             resumed_at: None,
             restart: false,
+            has_unmet_dependency: false,
         }
     }
 
@@ -304,10 +309,9 @@ impl Rollout {
         self.is_unfinished() && !self.restart && !self.state.is_rollback()
     }
 
-    /// Returns whether the planner has put an unmet dependency into the message.
+    /// Returns whether the planner holds it back for another service.
     pub fn awaits_dependency(&self) -> bool {
-        let rest = self.message.strip_prefix(self.noun());
-        rest.is_some_and(|it| it.starts_with(" is waiting for "))
+        self.has_unmet_dependency || names_dependency(&self.message, self.noun())
     }
 
     /// Returns the kind of rollout, for messages.

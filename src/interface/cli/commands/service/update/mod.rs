@@ -17,7 +17,7 @@ use super::protection::ProtectionFlags;
 use super::{action, image, planning, references, routes};
 use crate::commands::route;
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::progress::{self, Operation, ProgressFlags};
 pub(super) use container::ContainerLists;
 use lists::Lists;
@@ -216,14 +216,16 @@ async fn await_automatic_rollback(
     args: &RollbackArgs,
     refusal: Failure,
 ) -> Result<(), Failure> {
-    if !refusal.message.contains("does not have a previous spec") {
+    // Other exit codes are those of refusals that have nothing to do with the previous spec.
+    if refusal.exit != Exit::Error {
         return Err(refusal);
     }
     let name = &args.service;
     let service = context.call(api::services::inspect(name)).await?;
-    if !service
-        .update_status
-        .is_some_and(|it| it.state.is_rollback())
+    if service.previous_spec.is_some()
+        || !service
+            .update_status
+            .is_some_and(|it| it.state.is_rollback())
     {
         return Err(refusal);
     }
