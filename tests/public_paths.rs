@@ -167,7 +167,7 @@ imports! {
     swarmr::credential: AuthConfig ask_helper server;
     swarmr::daemon: DaemonOptions LogFormat run run_with_min_election_timeout saved_identity;
     swarmr::daemon::dataplane: DataplaneOptions run;
-    swarmr::daemon::planning: dry_run explain rehearse scaling settled;
+    swarmr::daemon::planning: dry_run explain rehearse scaling;
     swarmr::import: Fate ImportAction ImportOptions Item Kind Move Note Plan Swarm Task Wishes chosen constrained_to
         is_parked moves parked plan unparked;
     swarmr::manager: Manager ManagerConfig SEGMENT_BYTES;
@@ -207,10 +207,10 @@ imports! {
         TASK_CORES_USED TASK_COUNT TASK_MEMORY_USED TASK_TRAFFIC TUNNEL_BYTES TUNNEL_PEERS;
     swarmr::page: Page WebUi;
     swarmr::plan: Advice Agenda AutopilotStatus ClockReading DryRun Explanation Figures FilterFailure Fix Measured Need
-        Obstacle Outlook Plan Rehearsal Remedy RequestCounts Restraint RoutedTraffic ScalingMetrics Settled Stage
+        Obstacle Outlook Plan Rehearsal Remedy RequestCounts Restraint RoutedTraffic ScalingMetrics Stage
         SteadyClock Step Suggestion Verdict Voters Wait WaitingTasks WorkQueue add_routed_traffic autoscale
         check_error_rate choose_managers correct_report_times current_tasks dry_run error_rate_limit explain rehearse
-        settled waits wake;
+        waits wake;
     swarmr::post: NoTarget PostError Roots Target exchange;
     swarmr::spec: Autopilot Availability ClientId ClusterId ClusterSpec ConfigId ConfigSpec Constraint ContainerSpec
         Digest FailureAction Mode Nanos NetworkId NetworkSpec NodeId NodeSpec OperationId RequestId RestartPolicy Role
@@ -492,7 +492,6 @@ imports! {
     swarmr::plan::Obstacle: Affinity AntiAffinity Availability Constraint Cpus FeaturesUnsupported HostPort MaxReplicas
         Memory Network Platform Plugin Short Shutdown State Taint;
     swarmr::plan::Restraint: NoRoom Pace Silence Stopped Update Window;
-    swarmr::plan::Settled: Completed Failed Idle;
     swarmr::plan::Step: Make Place Preempt Rollout Run Stop Wait;
     swarmr::plan::Wait: Delay Dependency InFlight Monitor NextRun NoTimes Paused PausedByUser Promotion Rebalance
         RunsStopping Step Stopped Suspended Unavailable Volume;
@@ -687,7 +686,7 @@ associated! {
         election_timeout examine explain failing_loops figures fresh_id fresh_token hand_over has_lost_state
         image_holders images init is_alongside_swarm join lag leave listen_ip load_history loads local_state
         metrics_address missing_paths now propose reach_engine reach_volumes read rehearse remove_image remove_volume
-        restore scaling settled standalone standing states_since traces unlock volumes_of watch_state written_trail;
+        restore scaling standalone standing states_since traces unlock volumes_of watch_state written_trail;
     dyn swarmr::api::UiHandler: answer has_guests invite knows;
     dyn swarmr::api::UsageSource: load load_history;
     dyn swarmr::api::client::Connector: open;
