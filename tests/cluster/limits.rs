@@ -12,9 +12,9 @@ use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::assignment::Stamp;
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
+use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::TaskState;
-use swarmr_state::objects::level::Release;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 

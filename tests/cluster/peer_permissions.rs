@@ -18,11 +18,11 @@ use swarmr_spec::{NodeId, OperationId, RequestId, TaskId, Timestamp};
 use swarmr_state::assignment::{ManagerAddr, Stamp};
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
+use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{ClusterVersion, Op, Origin};
-use swarmr_state::objects::level::Release;
 use testhosts::{LocalNode, eventually};
 
 use super::helpers::{

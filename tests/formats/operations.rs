@@ -50,6 +50,7 @@ fn operation_format_is_compatible_with_releases() {
             witness: swarmr_spec::NodeId::from_bits(1),
             id: 7,
         }],
+        vec![super::later::waiting_rollout()],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -21,7 +21,6 @@ use tokio::time::Instant;
 
 use crate::authority::{self, TokenGrant};
 use crate::peers::{PeerCallError, ask};
-use crate::returning::hexadecimal;
 use crate::store::Store;
 
 /// Maximum number of nodes, including those that are down.
@@ -234,7 +233,7 @@ fn lasting_certificate(store: &Store, peer: &Peer) -> Option<NodeCertificate> {
     Some(NodeCertificate {
         since: cluster.certificates_since,
         expires_at: store.now() + cluster.certificate_life(),
-        key: hexadecimal(peer.key.as_ref()?),
+        key: hex::encode(peer.key?),
         trouble: String::new(),
     })
 }

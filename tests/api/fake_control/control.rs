@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use swarmr_api_types::doctor::DriftReport;
 use swarmr_api_types::planning::{DryRun, Explanation};
-use swarmr_api_types::service::Settled;
+use swarmr_api_types::service::Assessment;
 use swarmr_control::daemon::ImageControl;
 use swarmr_control::daemon::{Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest};
 use swarmr_io::pipe::Pipe;
@@ -310,8 +310,8 @@ impl Control for FakeControl {
         swarmr_plan::current_tasks(state, service.id, self.now())
     }
 
-    fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
-        swarmr_preview::settled(state, service, self.now())
+    fn assess(&self, state: &State, service: &Service) -> Option<Assessment> {
+        swarmr_preview::assess(state, service, self.now())
     }
 
     fn rehearse(

@@ -1,6 +1,6 @@
 //! Waits for a service to converge and displays its progress.
 //!
-//! This module polls the daemon. `tracker` turns snapshots and the time into lines and a verdict
+//! This module polls the daemon, which judges. `tracker` turns snapshots into lines and an outcome
 //! without I/O, and `draw` displays the lines. `poll` waits for operations on volumes.
 
 mod draw;
@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::service::UpdateStatus;
-use swarmr_api_types::task_detail::AWAITING_PORT;
+use swarmr_api_types::service::{Convergence, UpdateStatus};
+use swarmr_api_types::task_reason::TaskReason;
 use swarmr_api_types::{Service, Task};
 use swarmr_client::api;
 use swarmr_client::deploy::{runs_once, stack_services};
@@ -264,21 +264,24 @@ impl Watcher<'_> {
             snapshot.settled.is_none() && snapshot.tasks.iter().any(|it| it.state == "running");
         if view.wait_status == WaitStatus::Converged
             && is_running
-            && (self.operation.awaits_completion || self.is_migration(&service).await?)
+            && (self.operation.awaits_completion
+                || (snapshot.convergence.is_none() && self.is_migration(&service).await?))
         {
             self.operation.awaits_completion = true;
             view.wait_status = WaitStatus::Waiting;
         }
-        if self.operation.awaits_completion && snapshot.settled.is_none() {
+        let is_migrating =
+            snapshot.convergence == Some(Convergence::Migrating) && !service.spec.mode.is_job();
+        if (self.operation.awaits_completion || is_migrating) && snapshot.settled.is_none() {
             // Its task is meant to exit, so stability says nothing.
             view.lines.retain(|line| line.id != "verify");
         }
         self.renderer.paint(&view.lines);
         if matches!(view.wait_status, WaitStatus::Converged) {
             // Warn about closed ports and images that could not be refreshed, even with --quiet.
-            let errors = snapshot.tasks.iter().filter(|task| task.state == "running");
-            let errors: BTreeSet<&str> = errors.map(|task| task.error.as_str()).collect();
-            for warning in errors.iter().filter(|error| error.starts_with("warning: ")) {
+            let running = snapshot.tasks.iter().filter(|task| task.state == "running");
+            let warned = running.filter(|task| task.reason == Some(TaskReason::Warning));
+            for warning in BTreeSet::from_iter(warned.map(|task| task.error.as_str())) {
                 self.context.say(warning);
             }
         }
@@ -332,7 +335,7 @@ impl Watcher<'_> {
         })
     }
 
-    /// A migration that is still running may yet fail.
+    /// A migration that is still running may yet fail, and managers of 0.3.0 do not say that it is one.
     async fn is_migration(&self, service: &Service) -> Result<bool, Failure> {
         let spec = &*service.spec;
         let Some(stack) = spec
@@ -368,7 +371,7 @@ impl Watcher<'_> {
         let task = snapshot
             .tasks
             .iter()
-            .find(|it| it.state == "starting" && it.error.starts_with(AWAITING_PORT))?;
+            .find(|it| it.state == "starting" && it.reason == Some(TaskReason::AwaitingPort))?;
         let failure = Failure::new(
             Exit::TimedOut,
             format!("timed out after {deadline} of {}", task.error),

@@ -22,7 +22,8 @@ use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
-use swarmr_control::{admission, compute};
+use swarmr_control::references::reference_warnings;
+use swarmr_control::{admission, compute, volumes};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
@@ -37,7 +38,6 @@ use swarmr_state::{FindError, Op, RegistryAuth, Rejected, Service, State};
 
 pub(crate) use self::planning::{explain, explanation, plan};
 use super::images::{REGISTRY_AUTH, resolve_forced_update};
-use super::volumes;
 use crate::admit::AdmittedService;
 use crate::context::Api;
 use crate::http::lenient;
@@ -122,13 +122,15 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         }
         service.spec = wire::service::insert_defaults(&spec).into();
     }
-    let settled = || compute::in_place(|| api.control.settled(&state, found));
+    let assess = || compute::in_place(|| api.control.assess(&state, found));
     if req.query.strict_flag("settled")? {
-        service.swarmr.settled = settled();
+        let assessment = assess();
+        service.swarmr.convergence = assessment.map(|it| it.convergence);
+        service.swarmr.settled = assessment.and_then(|it| it.settled);
     }
     if !insert_defaults && docker_wait::is_docker_cli(&req.headers) {
         docker_wait::fail_if_rolled_back(&mut service, found);
-        docker_wait::end(&mut service, settled());
+        docker_wait::end(&mut service, assess().and_then(|it| it.settled));
     }
     reply::ok(&service)
 }
@@ -203,34 +205,6 @@ fn is_workload_update(req: &BufferedRequest, service: &Service) -> bool {
 fn image_warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     let images = spec.containers().map(|it| &it.spec.image);
     images.flat_map(|it| api.image_warnings.take(it)).collect()
-}
-
-/// Returns warnings about the objects that a spec refers to.
-pub(crate) fn reference_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for reference in swarmr_control::status::missing_references(state, spec) {
-        warnings.push(format!(
-            "{reference} does not exist yet: the service's tasks wait until it is created"
-        ));
-    }
-    for attachment in spec
-        .networks()
-        .iter()
-        .filter(|it| !it.driver_opts.is_empty())
-    {
-        if let Some(overlay) = attachment
-            .target
-            .parse()
-            .ok()
-            .and_then(|id| state.network(id))
-        {
-            warnings.push(format!(
-                "TaskTemplate.Networks.DriverOpts: they have no effect on the overlay network {}",
-                overlay.name()
-            ));
-        }
-    }
-    warnings
 }
 
 /// Decodes the requested change, a new spec or a rollback, and returns it with the warnings about the body.

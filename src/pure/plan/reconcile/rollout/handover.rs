@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use swarmr_state::Task;
 use swarmr_state::objects::service::Hold;
-use swarmr_state::objects::task::{DesiredState, PREPARED, TaskState, Waiting};
+use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 
 use super::strategy::Strategy;
 use crate::reconcile::reconciler::ServiceReconciler;
@@ -98,5 +98,5 @@ fn is_prepared(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     if task.status.state != TaskState::Preparing {
         return task.status.state >= TaskState::Ready;
     }
-    *task.status.message == *PREPARED
+    task.is_reported_prepared()
 }
