@@ -30,7 +30,7 @@ pub use autoscale::{
     autoscale, wake,
 };
 pub use clock::{ClockReading, SteadyClock, correct_report_times};
-pub use convergence::{Settled, current_tasks, settled};
+pub use convergence::{assess, current_tasks};
 pub use error_rate::{RequestCounts, check_error_rate, error_rate_limit};
 pub use explain::dry_run::{DryRun, Step, dry_run};
 pub use explain::filter_failures::{FilterFailure, Verdict};
@@ -175,26 +175,3 @@ fn finish(mut reconciler: ServiceReconciler<'_>) -> ReconcileResult {
     job::prune(&mut reconciler);
     reconciler.close()
 }
-
-#[deprecated(note = "use `WorkQueue`")]
-pub type Agenda = WorkQueue;
-
-#[deprecated(note = "use `DryRun`")]
-pub type Rehearsal = DryRun;
-
-/// Deprecated name of [`dry_run`].
-#[doc(hidden)]
-pub use self::dry_run as rehearse;
-
-/// Deprecated name of [`FilterFailure`].
-#[doc(hidden)]
-pub use self::FilterFailure as Obstacle;
-
-#[deprecated(note = "use `Suggestion`")]
-pub type Remedy = Suggestion;
-
-#[deprecated(note = "use `ScalingMetrics`")]
-pub type Figures = ScalingMetrics;
-
-#[deprecated(note = "use `AutopilotStatus`")]
-pub type Outlook = AutopilotStatus;

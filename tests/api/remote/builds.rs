@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use swarmr::api::client::{Client, ClientError};
-use swarmr::api::{EngineAddress, EngineProxy};
-use swarmr::spec::{Availability, Digest, NodeId, NodeSpec};
-use swarmr::state::node::NodeState;
-use swarmr::state::{ClusterVersion, Op};
 use swarmr_api_types::build::{BUILDS_PATH, BuildEvent, BuildRequest, BuildSecret, BuiltImage};
+use swarmr_client::{Client, ClientError};
+use swarmr_docker_api::EngineProxy;
+use swarmr_io::engine_address::EngineAddress;
 use swarmr_protocol::image::{ImageDetails, ImageHolder};
 use swarmr_spec::build::BUILDER_LABEL;
+use swarmr_spec::{Availability, Digest, NodeId, NodeSpec};
 use swarmr_state::objects::level::Release;
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::{ClusterVersion, Op};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -223,15 +224,11 @@ async fn a_build_streams_its_output_and_is_recorded() {
 }
 
 #[tokio::test]
-async fn a_manager_builds_on_its_own_engine_from_level_four() {
+async fn a_manager_builds_on_its_own_engine() {
     let server = Server::manager();
     let node = server.control.state().nodes().next().unwrap().id;
     let archive = String::from_utf8(archive(DOCKERFILE).to_vec()).unwrap();
     let body = format!("{{\"Name\":\"web\"}}\n{archive}");
-    let refusal = server.http_request("POST", BUILDS_PATH, &body).await;
-    let message = refusal.expect(503).message();
-    assert!(message.contains("eco1 needs a newer swarmr"), "{message}");
-
     upgrade(&server.control, node);
     server.control.raise_level();
     let response = server.http_request("POST", BUILDS_PATH, &body).await;

@@ -5,8 +5,10 @@
 //! errors carry no HTTP status, so each front end maps them to its own protocol.
 
 pub mod caller;
+mod checks;
 mod conditional;
 pub(crate) mod denials;
+mod error;
 pub mod idempotency;
 mod namespace_images;
 mod namespace_volumes;
@@ -29,6 +31,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::caller::{Caller, Forbidden};
+pub use self::error::RequestError;
 use self::idempotency::IdempotentWrite;
 use self::traces::Tracer;
 use self::visibility::RestrictedStates;
@@ -201,8 +204,7 @@ impl RequestContext {
         self.commit(op, origin, &write).await.map(drop)
     }
 
-    /// Records in the audit log that the caller, an admin, has a node run another program. Below the
-    /// level that has such records, only this manager's log shows it.
+    /// Records in the audit log that the caller, an admin, has a node run another program.
     pub async fn record_upgrade(
         &self,
         node: NodeId,
@@ -216,11 +218,6 @@ impl RequestContext {
         };
         let write = self.new_write(None);
         let origin = self.origin(&op, &write);
-        if op.needs() > self.control.local_state().level() {
-            let by = origin.map(|it| it.by).unwrap_or_default();
-            tracing::info!(target: "swarmr::audit", by, %node, %artifact, "{}", stage.action());
-            return Ok(());
-        }
         self.commit(op, origin, &write).await.map(drop)
     }
 

@@ -18,7 +18,7 @@ use swarmr_protocol::{AGENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec;
-use swarmr_state::{Cluster, ClusterVersion, State};
+use swarmr_state::{Cluster, State};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -86,10 +86,6 @@ pub(crate) async fn serve(
         ToManager::Hello { tables, held, .. } => (tables.clone(), held.as_ref()),
         _ => (Vec::new(), None),
     };
-    let level = match &hello {
-        ToManager::Hello { description, .. } => description.level(),
-        _ => ClusterVersion::FIRST,
-    };
     if let Some(known) = store.state().node(node) {
         let caller = Caller {
             connection: &connection,
@@ -104,6 +100,14 @@ pub(crate) async fn serve(
         {
             peers::drop_stale_connections(store.pool(), node);
         }
+    }
+    // The report of a clone names no release, so this comes after the check for clones.
+    if let ToManager::Hello { description, .. } = &hello
+        && let Err(error) = description.check_release()
+    {
+        tracing::debug!(%node, %error, "session refused");
+        connection.close(&error.to_string());
+        return;
     }
     let term = match handle.receptionist.receive(&store, node, held).await {
         Some(Ok(term)) => term,
@@ -140,7 +144,7 @@ pub(crate) async fn serve(
     let time_request = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
-        () = assignments::stream(node, level, tables, assigned, frames, &handle) => "closed by the leader",
+        () = assignments::stream(node, tables, assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &time_request) => ended,
         ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_shift) => ended,
         () = handle.inbox.closed() => "leadership changed",

@@ -7,9 +7,9 @@ use swarmr_spec::extension::Backoff;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
+use swarmr_state::Task;
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState};
-use swarmr_state::{Feature, Task};
 
 use super::reconciler::{ServiceReconciler, Successor};
 use super::{budget, node_loss};
@@ -244,7 +244,7 @@ fn restart_successor(reconciler: &ServiceReconciler<'_>, task: &Task) -> Success
         .running_since
         .is_some_and(|since| backoff.resets_after(ended_at - since));
     let streak = if was_stable { 0 } else { task.restarts.streak };
-    let (delay, streak, rejections) = back_off(reconciler, task, &backoff, streak);
+    let (delay, streak, rejections) = back_off(task, &backoff, streak);
     let not_before = Some(ended_at + delay).filter(|start| *start > reconciler.now);
     let restarts = if inherits_restart_count(reconciler, task, spec_version) {
         DefaultBox::from(Restarts {
@@ -281,12 +281,7 @@ fn outgoing(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<TaskId> {
 /// [`Restarts::rejections`]. Rejections and exits have separate backoffs: a registry outage must
 /// not lengthen the delay after a later crash, and a crash loop must not lengthen the delay after a
 /// failed pull.
-fn back_off(
-    reconciler: &ServiceReconciler<'_>,
-    task: &Task,
-    backoff: &Backoff,
-    streak: u64,
-) -> (Nanos, u64, u64) {
+fn back_off(task: &Task, backoff: &Backoff, streak: u64) -> (Nanos, u64, u64) {
     if task.status.state == TaskState::Complete {
         return (backoff.delay(0), 0, 0);
     }
@@ -299,16 +294,9 @@ fn back_off(
         };
         return (delay, exits + 1, 0);
     }
-    // Managers of older releases would drop the `rejections` count, so below level 3 the streak is
-    // used instead.
-    let (consecutive, counted) = if reconciler.state.supports(Feature::RejectionBackoff) {
-        (rejections, rejections + 1)
-    } else {
-        (streak, 0)
-    };
     let requested = retry_after::find(&task.status.err).unwrap_or_default();
-    let delay = backoff.delay_after_rejection(consecutive).max(requested);
-    (delay, streak + 1, counted)
+    let delay = backoff.delay_after_rejection(rejections).max(requested);
+    (delay, streak + 1, rejections + 1)
 }
 
 /// Returns whether a task's restart count carries over to its successor. It does only if both have

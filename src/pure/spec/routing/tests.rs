@@ -85,15 +85,17 @@ fn options_of_level_4_have_a_text_and_a_json_form() {
         assert_eq!(route.to_string(), text);
         let packed = rmp_serde::to_vec_named(&route).unwrap();
         assert_eq!(rmp_serde::from_slice::<HttpRoute>(&packed).unwrap(), route);
-        assert!(route.needs_fourth_level());
+        assert!(route.has_extended_options());
     }
     let header = route(forwarding).hsts.unwrap().header_value();
     assert_eq!(header, "max-age=3600; includeSubDomains; preload");
     assert_eq!(Hsts::default().header_value(), "max-age=31536000");
     assert_eq!(route(forwarding).secrets().collect::<Vec<_>>(), ["root"]);
-    assert!(!route(FULL).needs_fourth_level());
+    assert!(!route(FULL).has_extended_options());
+    assert!(!route(FULL).uses_dns_challenge());
     assert!(route("*.a.com=80").uses_dns_challenge());
-    assert!(!route("*.a.test=80").needs_fourth_level());
+    assert!(!route("*.a.test=80").has_extended_options());
+    assert!(!route("*.a.test=80").uses_dns_challenge());
 }
 
 #[test]
@@ -277,17 +279,15 @@ fn labels_add_routes_and_follow_renamed_secrets() {
 }
 
 #[test]
-fn routes_and_their_update_settings_are_recognized() {
+fn routes_are_recognized() {
     for (spec, expected) in [
         (json!({"Swarmr": {"Update": {"Steps": ["10%"]}}}), false),
         (json!({"Labels": {"swarmr.route": "malformed"}}), false),
         (json!({"Labels": {"swarmr.route": "a.test=80"}}), true),
         (json!({"Swarmr": {"Routes": [{"Host": "a"}]}}), true),
-        (json!({"Swarmr": {"Update": {"StepsBy": "requests"}}}), true),
-        (json!({"Swarmr": {"Update": {"MaxErrorRate": 0}}}), true),
     ] {
         let parsed: ServiceSpec = serde_json::from_value(spec.clone()).unwrap();
-        assert_eq!(parsed.uses_routing(), expected, "{spec}");
+        assert_eq!(parsed.has_routes(), expected, "{spec}");
     }
 }
 

@@ -14,7 +14,6 @@ use super::build::{self, BuildFlags, BuildSettings};
 use super::git;
 use super::images::ImageFlags;
 use super::release::ReleaseCommand;
-use super::sequential;
 use super::source::SourceFlags;
 use crate::commands::route;
 use crate::commands::service::run::URL_TIMEOUT;
@@ -52,7 +51,7 @@ pub(super) struct DeployFlags {
     wait: bool,
     /// Maximum time to wait for an earlier release, and then for this one, such as 5m; the deployment
     /// continues afterwards [default: no limit]
-    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(long = "wait-timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
     /// Roll back the whole stack after any failure: also a first deployment, a service that pauses on
@@ -201,9 +200,6 @@ async fn deploy(
         logins: images.logins(&stack.services).await?,
         prunes: release_options.prune,
     };
-    if !client.stack_status(command.stack).await?.applies_releases {
-        return Box::pin(sequential::deploy(command, &options, stack, source)).await;
-    }
     let change_log = ChangeLog::new(command.context, command.mode, command.is_quiet);
     let plan = async || {
         Ok(Plan::deployment(

@@ -40,7 +40,7 @@ pub(crate) struct Facts {
     pub(super) default_zone: String,
     /// The output of `iptables -S`.
     pub(super) iptables: String,
-    /// The output of `nft list ruleset`.
+    /// The output of `nft -j list table`, with one line for each table.
     pub(super) nftables: String,
     /// `None` if no daemon runs.
     pub(crate) membership: Option<SwarmInfo>,
@@ -56,7 +56,7 @@ impl Facts {
     pub(crate) async fn gather(shell: &Shell, machine: &MachineFlags) -> Result<Self, Failure> {
         let engine = machine.engine_socket().unwrap_or(Path::new(""));
         let engine = quote(&engine.to_string_lossy());
-        let state_dir = quote(&machine.state_dir.to_string_lossy());
+        let state_dir = quote(&machine.paths.state_dir.to_string_lossy());
         let script = format!("set -- {engine} {state_dir}\n{SCRIPT}");
         let output = shell.run_script("inspect the host", &script, "").await?;
         Ok(Self {
