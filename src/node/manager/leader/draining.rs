@@ -221,13 +221,13 @@ mod tests {
         let mut cache = AssignmentCache::default();
         draining.record_stopping(&state, &cache.changed_tasks(&state), stamp(1));
         cache.update(&state, draining.drained());
-        sessions.open(NODE, 1, Outbox::default());
+        sessions.open(NODE, 1, 1, Outbox::default());
         sessions.assign(NODE, cache.assignment(&state, NODE, stamp(1)).unwrap());
         assert!(!draining.confirm(&state, &sessions));
 
         // A later change of the task does not restart its wait.
         draining.record_stopping(&state, &[task], stamp(2));
-        sessions.applied(NODE, stamp(1));
+        sessions.applied(NODE, stamp(1), 1);
         assert!(draining.confirm(&state, &sessions));
         assert_eq!(*draining.drained(), BTreeSet::from([task]));
         assert_eq!(draining.next_deadline(), None);

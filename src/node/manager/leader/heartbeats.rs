@@ -42,7 +42,7 @@ mod tests {
         let dropped = NodeId::from_bits(2);
         let heartbeats = Heartbeats::default();
         let mut sessions = Sessions::default();
-        sessions.open(node, 2, Outbox::default());
+        sessions.open(node, 2, 1, Outbox::default());
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         heartbeats.record(node, 2, at(1));
