@@ -46,7 +46,7 @@ pub(crate) enum RequestBody {
     ReadIndex,
     /// Measures the round trip. The response does not wait for the disk.
     Probe,
-    /// Asks whether the member understands the next two requests. An older one refuses it.
+    /// Sent only by a leader of 0.3.0, which does not become quiet without an answer.
     SupportsQuiescence,
     /// A heartbeat after which the leader may be silent for `next_in`.
     QuietHeartbeat {

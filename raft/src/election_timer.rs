@@ -124,7 +124,7 @@ impl ElectionTimer {
         self.consensus.trigger().heartbeat().await.ok()
     }
 
-    /// Returns whether every other member responds, has the whole log and supports quiescence.
+    /// Returns whether every other member responds and has the whole log.
     /// Otherwise the leader keeps the normal rate, so that members in trouble are no special case.
     fn is_group_settled(&self) -> bool {
         let status = Status::from_metrics(&self.consensus.metrics().borrow_watched());
@@ -134,9 +134,7 @@ impl ElectionTimer {
             && status.peers.iter().all(|(id, peer)| {
                 let lease = self.timing.for_peer(*id).lease;
                 let is_recent = |at| now.saturating_duration_since(at) < lease;
-                peer.matched == status.last_log
-                    && peer.last_ack.is_some_and(is_recent)
-                    && self.timing.supports_quiescence(*id)
+                peer.matched == status.last_log && peer.last_ack.is_some_and(is_recent)
             })
     }
 

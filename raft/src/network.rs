@@ -274,10 +274,6 @@ impl Link {
         let request = RequestBody::QuietHeartbeat { heartbeat, next_in };
         let deadline = self.timing().lease;
         let outcome = self.ask(CallKind::Heartbeat, request, deadline).await;
-        if matches!(outcome, Err(CallError::Refused(Refusal::Malformed))) {
-            // The member has been downgraded.
-            timing.set_supports_quiescence(self.to.id, false);
-        }
         if !matches!(
             outcome,
             Ok(Response::Append(AppendEntriesResponse::Success))

@@ -56,7 +56,6 @@ struct PeerLatency {
     /// The latest probe's result, or `None` if it failed.
     latest: Option<ProbeResult>,
     needs_probe: bool,
-    supports_quiescence: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,18 +78,6 @@ impl AdaptiveTiming {
 
     pub(crate) fn quiescence(&self) -> &Quiescence {
         &self.0.quiescence
-    }
-
-    /// Returns whether a peer has confirmed that it understands quiet heartbeats.
-    pub(crate) fn supports_quiescence(&self, id: MemberId) -> bool {
-        let peers = self.peers();
-        peers.get(&id).is_some_and(|peer| peer.supports_quiescence)
-    }
-
-    pub(crate) fn set_supports_quiescence(&self, id: MemberId, is_supported: bool) {
-        if let Some(peer) = self.peers().get_mut(&id) {
-            peer.supports_quiescence = is_supported;
-        }
     }
 
     /// Returns the timing for elections and for operations that need a quorum. It fits the nearest

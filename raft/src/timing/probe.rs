@@ -1,5 +1,4 @@
-//! Probes, which measure the round trip to each other member and fetch its flush time. They also
-//! find out whether it supports quiescence.
+//! Probes, which measure the round trip to each other member and fetch its flush time.
 //!
 //! Heartbeats cannot serve as samples: followers send none, there are none without a leader, and
 //! their responses wait for the follower's disk.
@@ -14,9 +13,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::samples::WINDOW;
 use super::{AdaptiveTiming, ProbeResult};
-use crate::codec::{Refusal, RequestBody, Response};
+use crate::codec::{RequestBody, Response};
 use crate::member::{Member, MemberId};
-use crate::network::{CallError, Network};
+use crate::network::Network;
 use crate::status::Status;
 use crate::transport::CallKind;
 
@@ -66,20 +65,10 @@ pub(crate) async fn probe_peers(
 
 /// Probes a member until the samples agree, and returns its ID.
 async fn measure(timing: &AdaptiveTiming, network: &Network, member: Member) -> MemberId {
-    let mut responds = false;
     for _ in 0..WINDOW {
-        let result = probe(network, &member).await;
-        responds = result.is_some();
-        if !timing.record(member.id, result) {
+        if !timing.record(member.id, probe(network, &member).await) {
             break;
         }
-    }
-    if responds && !timing.supports_quiescence(member.id) {
-        let request = RequestBody::SupportsQuiescence;
-        let deadline = timing.for_peer(member.id).lease;
-        let response = network.call(&member, CallKind::Other, request, deadline);
-        let is_supported = matches!(response.await, Ok(Response::Done));
-        timing.set_supports_quiescence(member.id, is_supported);
     }
     sleep(PAUSE).await;
     member.id
@@ -88,12 +77,8 @@ async fn measure(timing: &AdaptiveTiming, network: &Network, member: Member) -> 
 async fn probe(network: &Network, member: &Member) -> Option<ProbeResult> {
     let sent = Instant::now();
     let response = network.call(member, CallKind::Other, RequestBody::Probe, DEADLINE);
-    let flush = match response.await {
-        Ok(Response::Probe { flush }) => flush,
-        // A member of an older release cannot decode the request. Its refusal still takes one
-        // round trip.
-        Err(CallError::Refused(Refusal::Malformed)) => Duration::ZERO,
-        _ => return None,
+    let Ok(Response::Probe { flush }) = response.await else {
+        return None;
     };
     Some(ProbeResult {
         round_trip: sent.elapsed(),

@@ -160,20 +160,6 @@ fn extended_distant_and_slow_members_elect_a_leader_after_all_have_restarted() {
 }
 
 #[test]
-fn distant_followers_of_the_last_release_keep_an_upgraded_leader() {
-    simulate("round trip 300 ms", |cluster| async move {
-        cluster.network.set_outdated(2);
-        cluster.network.set_outdated(3);
-        set_latency(&cluster, 300, 0);
-        cluster.form_within(3, JOIN_TIMEOUT).await?;
-        check_leader_is_stable(&cluster).await?;
-        assert!(find(&cluster, 1)?.raft.timing().lease >= Duration::from_millis(900));
-        assert_eq!(find(&cluster, 2)?.raft.timing(), Timing::lan());
-        Ok(())
-    });
-}
-
-#[test]
 fn leader_with_longer_timing_serves_no_read_after_its_successor_has_written() {
     simulate("a longer lease on the leader", |cluster| async move {
         cluster.configure(|config| {

@@ -68,8 +68,6 @@ struct State {
     conditions: NetworkConditions,
     /// The delay of every message, in addition to the weather's.
     latency: Duration,
-    /// Members that refuse probes and quiescence, as those of older releases do.
-    outdated: BTreeSet<MemberId>,
     /// Blocked links, as (sender, receiver) pairs.
     cut: BTreeSet<(MemberId, MemberId)>,
     up: BTreeMap<MemberId, RunningMember>,
@@ -93,7 +91,6 @@ impl Network {
         let state = State {
             conditions: NetworkConditions::HEALTHY,
             latency: Duration::ZERO,
-            outdated: BTreeSet::new(),
             cut: BTreeSet::new(),
             up: BTreeMap::new(),
             sent: 0,
@@ -161,28 +158,9 @@ impl Network {
         self.state().latency = round_trip / 2;
     }
 
-    /// Makes a member behave like one of an older release, which neither sends nor decodes probes
-    /// and the requests for quiescence.
-    pub(super) fn set_outdated(&self, id: MemberId) {
-        self.state().outdated.insert(id);
-    }
-
     /// Returns the number of heartbeats that have been sent.
     pub(super) fn heartbeats(&self) -> u64 {
         self.state().heartbeats
-    }
-
-    fn is_too_new_for(&self, member: MemberId, request: &[u8]) -> bool {
-        let is_new = |request: Request| {
-            matches!(
-                request.ask,
-                RequestBody::Probe
-                    | RequestBody::SupportsQuiescence
-                    | RequestBody::QuietHeartbeat { .. }
-                    | RequestBody::Wake
-            )
-        };
-        self.state().outdated.contains(&member) && codec::decode(request).is_ok_and(is_new)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -267,12 +245,6 @@ impl Network {
             });
             return;
         };
-        let request = if self.is_too_new_for(to, &request) {
-            // An unknown variant is as malformed as an empty frame.
-            Bytes::new()
-        } else {
-            request
-        };
         let network = self.clone();
         steps::spawn_in(up.process, CONSENSUS, async move {
             let response = up.raft.serve(request.clone()).await;
@@ -351,11 +323,6 @@ impl Transport for SimTransport {
         let from = self.from;
         let incarnation = self.incarnation;
         async move {
-            if network.is_too_new_for(from, &request) {
-                return Err(TransportError::Unreachable(
-                    "it cannot send this request".into(),
-                ));
-            }
             if kind == CallKind::Heartbeat {
                 network.state().heartbeats += 1;
                 network.record_leader(from, incarnation, &request);

@@ -218,30 +218,6 @@ fn leader_that_was_cut_off_while_quiet_appends_nothing_and_serves_no_read() {
 }
 
 #[test]
-fn group_with_an_older_member_keeps_the_normal_rate() {
-    simulate("an older member", |cluster| async move {
-        cluster.network.set_outdated(3);
-        cluster.form(3).await?;
-        let heartbeats = count_heartbeats(&cluster).await;
-        assert!(heartbeats > 380, "{heartbeats}");
-        assert_no_election(&cluster);
-        Ok(())
-    });
-}
-
-#[test]
-fn downgraded_member_ends_the_quiet_period() {
-    simulate_quiet(|cluster| async move {
-        cluster.network.set_outdated(3);
-        sleep(Duration::from_secs(2)).await;
-        let heartbeats = count_heartbeats(&cluster).await;
-        assert!(heartbeats > 380, "{heartbeats}");
-        assert_no_election(&cluster);
-        Ok(())
-    });
-}
-
-#[test]
 fn quiet_leader_changes_members_and_hands_over() {
     simulate_quiet(|cluster| async move {
         let leader = find(&cluster, 1)?;
