@@ -191,12 +191,6 @@ impl From<ClientError> for Failure {
                 .next(format!("Run \"swarmr op {operation}\" to see its outcome.")),
             ClientError::Broken { .. } => Self::new(Exit::Unreachable, message),
             ClientError::TimedOut { .. } => Self::new(Exit::TimedOut, message),
-            // Docker also uses 503 for operations that it refuses as unsafe.
-            ClientError::Refused {
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                code: None,
-                ..
-            } if message.contains("--force") => Self::new(Exit::Conflict, message),
             ClientError::Refused { status, code, .. } => {
                 Self::new(exit_for_api_error(status, code), api_error_text(&message))
             }
