@@ -28,8 +28,8 @@ pub enum StartError {
     #[error(
         "{file} is damaged at offset {offset}: {what}. This member may have lost entries that it \
          had acknowledged, so it must not participate in this state. If the cluster has other members, \
-         remove this one, clear its directory and let it join under a new id; if it was the only \
-         one, restore a backup"
+         move the directory raft away and start again, so that it catches up from them; if it was \
+         the only one, restore a backup"
     )]
     Damaged {
         file: PathBuf,

@@ -99,15 +99,21 @@ impl FaultInjector<'_> {
         Ok(id)
     }
 
-    /// Checks that the daemon named the damaged file, and follows the advice in its error.
+    /// Checks that the daemon named the damaged file, and follows the advice in its error. Every
+    /// second manager is replaced instead, as after the loss of its whole disk.
     fn follow_advice(&self, victim: usize, previous: &str, log: &Path) -> Result<()> {
         let output = self.cluster.host(victim).logs(1);
         let name = log.file_name().context("a log without a name")?;
         let name = name.to_string_lossy();
-        for word in [&*name, "damaged", "remove", "join"] {
+        for word in [&*name, "damaged", "move the directory raft"] {
             ensure!(output.contains(word), "no mention of {word:?}: {output}");
         }
-        self.cluster.replace(victim, previous)
+        if victim.is_multiple_of(2) {
+            return self.cluster.replace(victim, previous);
+        }
+        let raft = log.ancestors().find(|it| it.ends_with("raft"));
+        fs::remove_dir_all(raft.context("a log outside its directory")?)?;
+        self.cluster.start(victim)
     }
 }
 
