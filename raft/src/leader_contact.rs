@@ -168,12 +168,11 @@ impl LeaderContact {
     }
 
     /// Begins a check on a quiet leader, whose silence then counts from `since`. Returns `false` if
-    /// the leader is not quiet or the check has begun already.
+    /// the leader is not quiet, or a check already counts from then or earlier.
     pub(crate) fn begin_check(&mut self, since: Instant) -> bool {
         match &mut self.quiet {
-            Some(quiet) if quiet.check_began.is_none() => {
-                quiet.check_began = Some(since);
-                self.must_send_wake = true;
+            Some(quiet) if quiet.check_began.is_none_or(|began| since < began) => {
+                self.must_send_wake |= quiet.check_began.replace(since).is_none();
                 true
             }
             _ => false,
