@@ -238,6 +238,35 @@ fn a_manager_from_when_it_was_the_only_one_joins_the_others() {
 }
 
 #[test]
+fn a_first_manager_that_was_put_back_and_has_led_alone_yields_to_the_later_managers() {
+    let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
+    let managers = [&local[0], &local[1], &local[2]];
+    start(&managers);
+    managers[0].init().unwrap();
+    let saved = snapshot(managers[0]);
+    start(&managers[..1]);
+    settled(&managers[..1], 1).unwrap();
+    let token = run(managers[0], "join-token -q manager");
+    for joining in &managers[1..] {
+        joining.join(managers[0], &token).unwrap();
+    }
+    settled(&managers, 3).unwrap();
+    create_config_with_retry(managers[0], "acknowledged").unwrap();
+    assert_configs(&managers, &["acknowledged"]);
+    managers[1..].iter().for_each(|it| it.kill().unwrap());
+    put_back(managers[0], &saved);
+    start(&managers[..1]);
+    // Its log passes the indexes in the others' certificates.
+    for number in 0..40 {
+        create_config_with_retry(managers[0], &format!("alone-{number}")).unwrap();
+    }
+    start(&managers[1..]);
+    wait_for_status(managers[1], "keeps its old log");
+    settled(&managers, 3).unwrap();
+    assert_configs(&managers, &["acknowledged"]);
+}
+
+#[test]
 fn a_clone_of_the_only_manager_starts_no_second_cluster() {
     let local = cluster(1, 1).unwrap();
     let spare = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();

@@ -611,3 +611,65 @@ fn stateful_set() -> Value {
     }});
     json!({"apiVersion": "v1", "kind": "List", "items": [class, set]})
 }
+
+/// Copies the worker's disk, or puts that copy back.
+fn copy_worker_disk(pair: &Pair, from: &str, to: &str) -> Result<()> {
+    let worker = pair.worker();
+    worker.kill_daemon()?;
+    worker
+        .sh(&format!(
+            "mkdir -p {to} && rm -rf {to}/* && cp -a {from}/* {to}"
+        ))?
+        .ok()?;
+    worker.start_fake_daemon(&[])?;
+    pair.wait_for_worker("Ready")
+}
+
+const SAVED_DISK: &str = "/var/lib/swarmr/.saved";
+
+#[test]
+fn a_source_that_was_put_back_does_not_overwrite_its_later_replica() {
+    Pair::run(|pair| {
+        pair.create_database(&format!("--volume-replicate rows:{ON_REQUEST}"))?;
+        pair.sync("rows")?;
+        copy_worker_disk(pair, STATE_DIR, SAVED_DISK)?;
+        write(pair.worker(), "rows", "second")?;
+        pair.sync("rows")?;
+        copy_worker_disk(pair, SAVED_DISK, STATE_DIR)?;
+        let refusal = pair.fails("swarmr volume sync --wait-timeout 60s rows", 1)?;
+        ensure!(refusal.contains("gone back in time"), "{refusal}");
+
+        pair.fail_over("--force rows")?;
+        pair.wait_for_task("db", pair.manager())?;
+        check_rows(pair.manager(), "rows", &["first", "second"])?;
+        pair.sync("rows").map(drop)
+    });
+}
+
+#[test]
+fn a_node_that_was_put_back_to_before_a_move_starts_no_task_on_its_old_copy() {
+    Pair::run(|pair| {
+        pair.create_database("")?;
+        pair.sh("swarmr volume move rows h1")?;
+        let on_worker = "swarmr volume ls --filter node=h2 --format '{{.Status}} {{.Reason}}'";
+        pair.wait_for_output(on_worker, "outdated moved")?;
+        copy_worker_disk(pair, STATE_DIR, SAVED_DISK)?;
+        write(pair.manager(), "rows", "second")?;
+        pair.sh("swarmr volume move rows h2")?;
+        copy_worker_disk(pair, SAVED_DISK, STATE_DIR)?;
+        eventually("the status reports it", WAIT_LIMIT, || {
+            let status = pair.manager().swarmr(&["status", "--check"])?;
+            ensure!(status.stdout.contains("has gone back"), "{status}");
+            ensure!(!status.stdout.contains("volume rm"), "{status}");
+            Ok(())
+        })?;
+        ensure!(
+            !has_running_container(pair.worker())?,
+            "it uses the old copy"
+        );
+
+        pair.sh("swarmr volume bind rows h1")?;
+        pair.wait_for_task("db", pair.manager())?;
+        check_rows(pair.manager(), "rows", &["first", "second"])
+    });
+}

@@ -318,6 +318,7 @@ fn protection_formats_are_compatible_with_releases() {
         sync_request: 8,
         protocol_version: 0,
         nonempty: None,
+        held: [].into(),
     };
     check_sample(&mut group, "request", &request);
     let request = ReplicaRequest {
@@ -330,6 +331,15 @@ fn protection_formats_are_compatible_with_releases() {
         ..request
     };
     check_sample(&mut group, "request-with-nonempty", &request);
+    let held = swarmr_protocol::replica::HeldRound {
+        bound_at: 9,
+        round: 3,
+    };
+    let request = ReplicaRequest {
+        held: [(volume(), held)].into(),
+        ..request
+    };
+    check_sample(&mut group, "request-with-round", &request);
     let replicated = ReplicatedVolume {
         identity: Some(11),
         ..ReplicatedVolume::default()

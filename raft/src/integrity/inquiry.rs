@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use tokio::sync::{Notify, watch};
 
-use super::{Guard, Integrity, SharedGuard, floor};
+use super::{Guard, Integrity, SharedGuard, floor, prevails};
 use crate::codec::{Checkpoint, RequestBody, Response, Standing};
 use crate::member::{Member, MemberId};
 use crate::network::CallError;
@@ -107,8 +107,8 @@ impl Inquiry {
         }
         if let Some(ballot) = guard.doubted.or(guard.disputed) {
             let leader = guard.callers.get(&ballot.node_id);
-            self.challenge(ballot, leader.or(status.member(ballot.node_id)))
-                .await;
+            let leader = leader.or(status.member(ballot.node_id));
+            self.challenge(ballot, leader, &status.members).await;
             return false;
         }
         if guard.loss.is_some() {
@@ -135,14 +135,14 @@ impl Inquiry {
     }
 
     /// Asks a leader that this member refuses to confirm itself with a quorum.
-    async fn challenge(&self, ballot: LeaderId, leader: Option<&Member>) {
+    async fn challenge(&self, ballot: LeaderId, leader: Option<&Member>, own_voters: &[Member]) {
         let response = match leader {
             Some(leader) => Some(self.reader.request_checkpoint(leader).await),
             None => None,
         };
         match (leader, response) {
             (Some(leader), Some(Ok(checkpoint))) if checkpoint.ballot == ballot => {
-                let has_majority = self.has_majority(leader, checkpoint).await;
+                let has_majority = self.has_majority(leader, checkpoint, own_voters).await;
                 self.guard.update(|guard| {
                     guard.doubted = None;
                     guard.dispute(ballot);
@@ -163,18 +163,23 @@ impl Inquiry {
 
     /// Returns whether most voters have the leader's fingerprint. Its quorum alone does not show
     /// that, because it may include a member that has not compared yet.
-    async fn has_majority(&self, leader: &Member, checkpoint: Checkpoint) -> bool {
+    async fn has_majority(
+        &self,
+        leader: &Member,
+        checkpoint: Checkpoint,
+        own_voters: &[Member],
+    ) -> bool {
         if checkpoint.fingerprint.is_none() {
             return true;
         }
         let answers = self.survey(vec![leader.clone()], checkpoint.index).await;
-        let agrees = |id: &&MemberId| {
-            let answer = answers.get(id);
-            answer.is_some_and(|it| it.fingerprint == checkpoint.fingerprint)
-        };
+        let agreeing = answers
+            .iter()
+            .filter(|(_, it)| it.fingerprint == checkpoint.fingerprint);
+        let agreeing = agreeing.map(|(id, _)| *id).collect();
+        let own_voters = own_voters.iter().map(|member| member.id).collect();
         answers.get(&leader.id).is_some_and(|leader| {
-            let mut configurations = leader.membership.get_joint_config().iter();
-            configurations.all(|voters| voters.iter().filter(agrees).count() * 2 > voters.len())
+            prevails(&agreeing, leader.membership.get_joint_config(), &own_voters)
         })
     }
 

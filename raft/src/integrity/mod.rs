@@ -11,7 +11,8 @@
 //! 3. A member never follows a leader that contradicts what it has committed, and serves no read on
 //!    which its fingerprint differs from the leader's. It disputes that leader instead.
 //! 4. If a majority confirms the leader's history without this member, the member has diverged. It
-//!    takes no further part, and the application replaces its directory.
+//!    takes no further part, and the application replaces its directory. The majority of a group
+//!    that was put back to before it grew does not count.
 //!
 //! This file decides, without I/O. `floor` evaluates the answers for rule 1, `fingerprints` keeps the
 //! values for rule 3, and `inquiry` asks the other members.
@@ -22,7 +23,7 @@ mod inquiry;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::watch;
 
@@ -53,6 +54,22 @@ pub(crate) enum Fit {
     Outdated,
     /// The sender's log has other entries in their place.
     Conflicting,
+}
+
+/// Returns whether the history that `agreeing` have replaces this member's. `configurations` are the
+/// voters of that history, and `own_voters` those of this member's.
+fn prevails(
+    agreeing: &BTreeSet<MemberId>,
+    configurations: &[BTreeSet<MemberId>],
+    own_voters: &BTreeSet<MemberId>,
+) -> bool {
+    let twice_agreeing = |voters: &BTreeSet<MemberId>| 2 * voters.intersection(agreeing).count();
+    let has_majority = configurations
+        .iter()
+        .all(|it| twice_agreeing(it) > it.len());
+    let includes_own_group = configurations.iter().any(|it| own_voters.is_subset(it));
+    let leaves_no_quorum = twice_agreeing(own_voters) >= own_voters.len();
+    has_majority && (includes_own_group || leaves_no_quorum)
 }
 
 /// What a member knows about the entries that its disk has lost.

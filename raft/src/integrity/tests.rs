@@ -90,3 +90,17 @@ fn fingerprints_are_forgotten_across_a_snapshot() {
     let found = [2, 10, 11, 12].map(|index| fingerprints.at(index));
     assert_eq!(found, [None, Some(70), Some(77), None]);
 }
+
+#[test]
+fn a_group_from_before_it_grew_replaces_no_later_history() {
+    let prevails = |agreeing: &[u64], voters: &[u64], own: &[u64]| {
+        let set = |ids: &[u64]| ids.iter().copied().collect();
+        super::prevails(&set(agreeing), &[set(voters)], &set(own))
+    };
+    assert!(prevails(&[1, 2], &[1, 2, 3], &[1, 2, 3]));
+    assert!(prevails(&[2, 3], &[1, 2, 3], &[1]));
+    assert!(prevails(&[1], &[1], &[1, 2]));
+    assert!(!prevails(&[1], &[1, 2], &[1, 2]));
+    assert!(!prevails(&[1], &[1], &[1, 2, 3]));
+    assert!(!prevails(&[1, 2], &[1, 2, 3], &[1, 2, 3, 4, 5]));
+}

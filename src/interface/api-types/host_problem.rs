@@ -88,7 +88,7 @@ pub fn others(node: &Node) -> Vec<HostProblem> {
         what: format!(
             "its state differed from the other managers', so it took theirs, and keeps its old log in {path}"
         ),
-        next: "repeat the changes that the audit log there has and the cluster lacks, then delete that directory",
+        next: "repeat the changes that the cluster lacks, then delete that directory",
     });
     shortage.into_iter().chain(keys).chain(diverged).collect()
 }

@@ -21,6 +21,16 @@ pub struct ReplicaRequest {
     /// [`OfferedSnapshot::emptied`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nonempty: Option<BTreeSet<String>>,
+    /// What the holder last received of each volume, if that replica is still valid.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub held: BTreeMap<String, HeldRound>,
+}
+
+/// The [`ReplicatedVolume::bound_at`] and the [`ReplicatedVolume::round`] of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldRound {
+    pub bound_at: u64,
+    pub round: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +62,9 @@ pub struct ReplicatedVolume {
     /// The log index of the source's binding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound_at: Option<u64>,
+    /// How many snapshots of its copy the source has offered to this holder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round: Option<u64>,
     pub namespace: Option<NamespaceIdentity>,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,

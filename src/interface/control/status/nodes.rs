@@ -117,7 +117,7 @@ pub(super) fn missing_managers(
                 .map(|id| name_of(state, *id))
                 .collect();
             format!(
-                "restart {}; if they are permanently lost, run swarmr init --force-new-cluster here",
+                "restart {}; if they are permanently lost, or all managers have new addresses, run swarmr init --force-new-cluster here",
                 lost.join(" or ")
             )
         };
@@ -155,7 +155,9 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
         let (what, next) = if node.is_down() {
             (
                 "down",
-                format!("restart it; if it is permanently lost: swarmr node rm {name}"),
+                format!(
+                    "restart it; if it runs, its log says why it cannot connect; if it is permanently lost: swarmr node rm {name}"
+                ),
             )
         } else {
             (

@@ -30,12 +30,14 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     }
     let mut outdated = Vec::new();
     for volume in state.volumes() {
-        if !describe_stale_binding(state, volume, report) {
+        let is_in_doubt = describe_stale_binding(state, volume, report);
+        if !is_in_doubt {
             describe_loss(state, volume, report);
             describe_unknown_copies(state, volume, report);
         }
         describe_upgrade(state, volume, report);
-        if state.volume_move(&volume.name).is_none() {
+        // An outdated copy may be better than the bound one.
+        if state.volume_move(&volume.name).is_none() && !is_in_doubt {
             let copies = state
                 .volume_copies(&volume.name)
                 .filter(|it| volume.outdated.contains(it));
@@ -74,7 +76,7 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     }
 }
 
-/// Reports a binding of a restored state that the nodes contradict. Returns whether there is one.
+/// Reports a binding that the nodes contradict. Returns whether there is one.
 fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusReport) -> bool {
     let name = &volume.name;
     let Some(binding) = &volume.binding else {
@@ -105,6 +107,15 @@ fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusRep
             "the restored state binds volume {name} to node {bound}, but a replica has later data"
         );
         (what, advice)
+    } else if state.is_binding_stale(name) && binding.recovery.is_none() {
+        (
+            format!(
+                "node {bound} has gone back to a time before volume {name} was bound to it, so its copy may be outdated"
+            ),
+            format!(
+                "restore a backup, or select a copy from swarmr volume ls with swarmr volume bind {name} NODE"
+            ),
+        )
     } else if state.is_binding_stale(name) {
         (
             format!(

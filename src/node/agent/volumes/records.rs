@@ -41,6 +41,11 @@ pub(crate) enum CopyError {
     )]
     Outdated(String),
     #[error(
+        "the node of volume {0} has gone back in time, so its later replica is kept: use that with `swarmr volume \
+         failover --force {0}`, or keep the node's copy with `swarmr volume bind {0} NODE`"
+    )]
+    BehindReplica(String),
+    #[error(
         "its copy of volume {0} may hold data that no other copy has, so it is not overwritten"
     )]
     NotDisposable(String),
@@ -325,7 +330,7 @@ impl Volumes {
 
     /// Returns `None` below format level 4, and for a volume whose data is not in a directory of the
     /// engine.
-    fn record_path(&self, volume: &EngineVolume) -> Option<PathBuf> {
+    pub(super) fn record_path(&self, volume: &EngineVolume) -> Option<PathBuf> {
         self.assigned.lock().retention?;
         let has_directory = volume.is_plain() && volume.mountpoint.ends_with("_data");
         has_directory.then(|| volume.mountpoint.with_file_name(FILE_NAME))
@@ -333,7 +338,7 @@ impl Volumes {
 }
 
 /// Runs `work` on a blocking thread, because it may wait for the disk.
-async fn access<T: Send + 'static>(
+pub(super) async fn access<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, CopyError> {

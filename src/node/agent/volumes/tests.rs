@@ -354,6 +354,7 @@ fn bind(node: &Node, bound: &Node) {
             recovery: None,
             identity: None,
             promoted_snapshot: None,
+            is_confirmed: false,
             created_at: None,
         }),
         is_outdated: node.volumes.node != bound.volumes.node,

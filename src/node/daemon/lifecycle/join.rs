@@ -122,6 +122,7 @@ impl Daemon {
             certificates_since: grant.since,
             twin_of: None,
             advertise_interface: address::interface_of(advertise.ip()),
+            former_addresses: Vec::new(),
             data_path_interface: address::interface_of(data_path_addr.into()),
         };
         let admit = AdmitRequest {

@@ -198,6 +198,7 @@ impl ResolvedAddresses {
             certificates_since: 0,
             twin_of: None,
             advertise_interface: address::interface_of(self.advertise.ip()),
+            former_addresses: Vec::new(),
             data_path_interface: address::interface_of(self.data_path_addr.into()),
         }
     }

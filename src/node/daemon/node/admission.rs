@@ -16,6 +16,8 @@ use swarmr_state::State;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::unknown_managers::UnknownManagers;
+
 /// Interval between checks of whether a demoted manager has left the Raft group.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -26,6 +28,7 @@ pub(crate) struct Admission {
     agent: Arc<Agent>,
     manager: watch::Receiver<Option<Arc<Manager>>>,
     states: watch::Receiver<Arc<State>>,
+    unknown_managers: UnknownManagers,
 }
 
 impl Admission {
@@ -33,11 +36,13 @@ impl Admission {
         agent: Arc<Agent>,
         manager: watch::Receiver<Option<Arc<Manager>>>,
         states: watch::Receiver<Arc<State>>,
+        unknown_managers: UnknownManagers,
     ) -> Self {
         Self {
             agent,
             manager,
             states,
+            unknown_managers,
         }
     }
 
@@ -51,10 +56,15 @@ impl Admission {
             role: role_of(peer.role),
             as_of: peer.as_of,
         };
+        // It may be the leader of this manager's real group, and the only one that can correct it.
+        let is_unknown_manager = certified.is_from_lost_changes(&self.states.borrow(), node);
+        if is_unknown_manager {
+            self.unknown_managers.record(node, certified);
+        }
         let known = Known {
             told: self.told(node),
             is_removed: self.is_removed(node),
-            votes: self.group().contains(&node),
+            votes: is_unknown_manager || self.group().contains(&node),
         };
         Rank::of(certified, known)
     }

@@ -42,6 +42,7 @@ impl Node {
             self.agent.clone(),
             self.manager.subscribe(),
             self.states.subscribe(),
+            self.unknown_managers.clone(),
         );
         let router = Router::new()
             .route(

@@ -16,6 +16,7 @@ mod restart;
 mod role;
 mod superseded;
 pub(crate) mod twin;
+mod unknown_managers;
 
 use crate::peers::engines::AgentWaker;
 use crate::peers::loads::AgentUsage;
@@ -99,6 +100,7 @@ pub(crate) struct Node {
     pub(crate) original: watch::Sender<Option<String>>,
     /// The last host that was found to run beside this one with a copy of its disk, and when.
     twin: Mutex<Option<(SocketAddr, Instant)>>,
+    unknown_managers: unknown_managers::UnknownManagers,
     pub(crate) tracker: TaskTracker,
     pub(crate) stopping: CancellationToken,
     /// Serializes starting and stopping the manager.
@@ -163,6 +165,7 @@ impl Node {
             introduced: watch::Sender::new(false),
             original: original.clone(),
             twin: Mutex::default(),
+            unknown_managers: unknown_managers::UnknownManagers::default(),
             tracker,
             stopping,
             manager_lock: tokio::sync::Mutex::new(()),
@@ -221,6 +224,9 @@ impl Node {
         let looking = twin::follow(Arc::downgrade(&node));
         node.tracker
             .spawn_critical(node.stopping.clone().run_until_cancelled_owned(looking));
+        let reporting = unknown_managers::follow(Arc::downgrade(&node));
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(reporting));
         let standalone = agent.standalone().clone();
         let stopping = node.stopping.clone();
         let managers = node.manager_client();

@@ -15,6 +15,8 @@ use super::Node;
 use crate::host::engine::Engine;
 use crate::storage::disk::Settings;
 
+const FORMER_ADDRESSES_MAX: usize = 4;
+
 /// Updates the addresses in `settings` to those that the host has now.
 pub(crate) fn readdress(settings: &mut Settings, host: &[HostAddress]) {
     let before = settings.advertise.ip();
@@ -22,6 +24,10 @@ pub(crate) fn readdress(settings: &mut Settings, host: &[HostAddress]) {
     if advertised != before {
         tracing::warn!(%before, now = %advertised, "the node's address has changed");
         settings.advertise.set_ip(advertised);
+        let former = &mut settings.former_addresses;
+        former.retain(|it| *it != advertised);
+        former.push(before);
+        former.drain(..former.len().saturating_sub(FORMER_ADDRESSES_MAX));
         if settings.listen.ip() == before {
             settings.listen.set_ip(advertised);
         }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Weak;
 use std::time::Duration;
 
+use futures::future::join_all;
 use swarmr_manager::peers::ask_host;
 use swarmr_net::quic::Endpoint;
 use swarmr_net::tick;
@@ -48,22 +49,22 @@ pub(super) async fn follow(node: Weak<Node>) {
 
 impl Node {
     async fn look_for_twin(&self) {
+        if self.manager().is_none() {
+            return;
+        }
         let settings = self.settings();
-        let Some(first) = settings.advertise_interface.map(|it| it.address) else {
-            return;
-        };
-        if first == settings.advertise.ip() || self.manager().is_none() {
-            return;
-        }
-        let addr = SocketAddr::new(first, settings.advertise.port());
-        let text = addr.to_string();
-        let request = ControlRequest::FindMe {
-            start: self.agent.describe().start,
-        };
-        let response = ask_host(&self.endpoint, self.id, &text, &request, PROBE_TIMEOUT);
-        if let Some(ControlResponse::Found(Found::Another { .. })) = response.await {
-            self.record_twin(addr);
-        }
+        let probes = settings.former_addresses.iter().map(|ip| async {
+            let addr = SocketAddr::new(*ip, settings.advertise.port());
+            let text = addr.to_string();
+            let request = ControlRequest::FindMe {
+                start: self.agent.describe().start,
+            };
+            let response = ask_host(&self.endpoint, self.id, &text, &request, PROBE_TIMEOUT);
+            if let Some(ControlResponse::Found(Found::Another { .. })) = response.await {
+                self.record_twin(addr);
+            }
+        });
+        join_all(Vec::from_iter(probes)).await;
     }
 
     pub(super) fn record_twin(&self, addr: SocketAddr) {

@@ -73,6 +73,12 @@ pub(crate) async fn serve(
     if is_removed(&store, node).await {
         let is_revoked = |cluster: &Cluster| cluster.revoked.iter().any(|it| it.node == node);
         if !store.state().cluster().is_some_and(|it| is_revoked(it)) {
+            // Its group may have the cluster's only intact logs, so it must not be told to leave.
+            let identity = connection.peer().identity.as_ref();
+            if identity.is_some_and(|it| it.role == swarmr_net::identity::Role::Manager) {
+                send_final(&connection, &mut sender, ToAgent::Redirect { leader: None }).await;
+                return;
+            }
             let addr = connection.peer().addr.ip();
             let _ = handle.inbox.send(Event::Forgotten { node, addr }).await;
         }

@@ -44,6 +44,23 @@ pub struct Known {
     pub votes: bool,
 }
 
+impl Certified {
+    /// Returns whether `node` became a manager in changes that `state` lacks, although it has reached
+    /// their index. The manager that has this state was put back, and has continued on its own.
+    pub fn is_from_lost_changes(self, state: &State, node: NodeId) -> bool {
+        let Some((cluster, as_of)) = state.cluster().zip(self.as_of) else {
+            return false;
+        };
+        let has_left = cluster.revoked.iter().any(|it| it.node == node)
+            || cluster.former_managers.iter().any(|it| it.node == node);
+        // A demotion writes the spec, so it is later than every manager's certificate of that node.
+        let was_never_promoted = state
+            .node(node)
+            .is_none_or(|it| !it.is_manager() && (1..as_of).contains(&it.spec_written));
+        self.role == Role::Manager && as_of <= state.index() && was_never_promoted && !has_left
+    }
+}
+
 impl KnownRole {
     /// Reads the role of `node` from a manager's own copy of the cluster state.
     pub fn by_state(state: &State, node: NodeId) -> Option<Self> {

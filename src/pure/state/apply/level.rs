@@ -40,6 +40,11 @@ impl State {
         if enables(Feature::VolumeBindings) {
             self.bind_existing_volumes(index, at);
         }
+        if enables(Feature::ConfirmedBindings) {
+            for name in Vec::from_iter(self.volumes().map(|it| it.name.clone())) {
+                self.confirm_binding(index, at, &name);
+            }
+        }
         if enables(Feature::Routes) {
             self.activate_routes(index, at);
         }

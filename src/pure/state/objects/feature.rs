@@ -69,6 +69,8 @@ features! {
             until_then: "Only the managers' logs are compared. Nodes that refuse their leader are reported.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
+        /// A binding records that its node has taken it over.
+        ConfirmedBindings;
     }
 
     FIFTH "swarmr 0.3.0" {

@@ -10,6 +10,7 @@ mod images;
 mod promote;
 mod pull;
 mod retention;
+mod rounds;
 mod serve;
 mod spare;
 mod store;

@@ -12,7 +12,9 @@ use swarmr_io::framing;
 use swarmr_net::error_chain;
 use swarmr_net::quic::{Connection, Duplex};
 use swarmr_protocol::REPLICA;
-use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
+use swarmr_protocol::replica::{
+    HeldRound, OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume,
+};
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use swarmr_state::objects::protection::{AssignedReplication, ProtectionReport};
@@ -446,25 +448,39 @@ impl Puller {
         data_directory(&volume).ok()
     }
 
-    /// Returns the volumes that have files in their newest tree, if that is still valid.
-    async fn nonempty_volumes(
+    /// Returns the request for the next snapshot, which describes the replicas that are still valid.
+    async fn next_request(
         &self,
         replication: &AssignedReplication,
-    ) -> Result<BTreeSet<String>, ReplicaError> {
+    ) -> Result<ReplicaRequest, ReplicaError> {
         let names = self.key.volumes.clone();
         let load = move |store: &Store| store.generations_of(&names);
         let generations = self.volumes.with_store(load).await?;
         let mut nonempty = BTreeSet::new();
+        let mut held = BTreeMap::new();
         for name in &self.key.volumes {
             let newest = generations.iter().find(|it| it.covers([name]));
-            let valid = newest.filter(|it| it.is_valid_for(replication));
-            if let Some(tree) = valid.and_then(|it| it.trees.get(name))
+            let Some(valid) = newest.filter(|it| it.is_valid_for(replication)) else {
+                continue;
+            };
+            if let Some(tree) = valid.trees.get(name)
                 && !swarmr_volume::is_empty(tree)?
             {
                 nonempty.insert(name.clone());
             }
+            let described = valid.manifest.volumes.get(name);
+            if let Some((bound_at, round)) = described.and_then(|it| it.bound_at.zip(it.round)) {
+                held.insert(name.clone(), HeldRound { bound_at, round });
+            }
         }
-        Ok(nonempty)
+        Ok(ReplicaRequest {
+            volumes: self.key.volumes.clone(),
+            epoch: self.key.epoch,
+            sync_request: replication.sync_request,
+            protocol_version: swarmr_volume::sync::PROTOCOL_VERSION,
+            nonempty: Some(nonempty),
+            held,
+        })
     }
 
     /// Asks the source for a snapshot. Returns the stream that carries its files.
@@ -481,13 +497,7 @@ impl Puller {
             connection.map_err(|error| unreachable_source(&error))
         };
         let connection = connect().await?;
-        let request = ReplicaRequest {
-            volumes: self.key.volumes.clone(),
-            epoch: self.key.epoch,
-            sync_request: replication.sync_request,
-            protocol_version: swarmr_volume::sync::PROTOCOL_VERSION,
-            nonempty: Some(self.nonempty_volumes(replication).await?),
-        };
+        let request = self.next_request(replication).await?;
         match request_on(&connection, &request).await {
             // A killed daemon closes nothing, so the pooled connection may be older than the
             // source's restart. A new connection may still work.

@@ -61,6 +61,8 @@ pub(super) struct Senders {
     assigned: parking_lot::Mutex<BTreeMap<SenderKey, Arc<Mutex<Sender>>>>,
     /// The volume that a restore or a removal last asked the rounds to release.
     interrupted: watch::Sender<String>,
+    /// Held while a file with the counts of rounds changes.
+    pub(super) counting: Mutex<()>,
 }
 
 impl Senders {
@@ -85,6 +87,8 @@ struct PreparedRound {
     snapshot: Snapshot,
     sender: OwnedMutexGuard<Sender>,
     emptied: BTreeSet<String>,
+    /// The number of this round, by volume.
+    numbers: BTreeMap<String, u64>,
 }
 
 impl Volumes {
@@ -222,10 +226,20 @@ impl Volumes {
             .await?;
         sender.served = due;
         let emptied = emptied_volumes(&snapshot, &replication.group, request)?;
+        let mut numbers = BTreeMap::new();
+        for name in &key.volumes {
+            let held = request.held.get(name).copied();
+            if let Some(volume) = snapshot.volume(name)
+                && let Some(number) = self.count_round(volume, key.holder, held).await?
+            {
+                numbers.insert(name.clone(), number);
+            }
+        }
         Ok(PreparedRound {
             snapshot,
             sender,
             emptied,
+            numbers,
         })
     }
 
@@ -238,6 +252,7 @@ impl Volumes {
             let described = ReplicatedVolume {
                 identity: snapshot.identity(name),
                 bound_at: binding.map(|binding| binding.since),
+                round: round.numbers.get(name).copied(),
                 namespace: assigned.map(|it| it.namespace),
                 labels: volume.labels.clone(),
                 options: volume.options.clone(),

@@ -210,6 +210,7 @@ fn binding(node: &Node) -> Binding {
         recovery: None,
         identity: None,
         promoted_snapshot: None,
+        is_confirmed: false,
     }
 }
 

@@ -55,6 +55,9 @@ pub(crate) struct Settings {
     /// never assigned to a local interface.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) advertise_interface: Option<HostAddress>,
+    /// The addresses that were advertised before, oldest first. A twin may still use one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_addresses: Vec<std::net::IpAddr>,
     /// Like `advertise_interface`, but for `data_path_addr`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) data_path_interface: Option<HostAddress>,

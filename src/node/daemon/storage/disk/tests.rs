@@ -70,6 +70,7 @@ fn settings_format_is_compatible_with_older_releases() {
         certificates_since: 0,
         twin_of: None,
         advertise_interface: None,
+        former_addresses: Vec::new(),
         data_path_interface: None,
     };
     let round_trip = |bytes: &[u8]| {

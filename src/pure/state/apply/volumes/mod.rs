@@ -448,6 +448,7 @@ impl State {
             recovery: None,
             identity: None,
             promoted_snapshot: None,
+            is_confirmed: false,
         };
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);

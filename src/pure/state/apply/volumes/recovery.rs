@@ -116,6 +116,23 @@ impl State {
         } else if self.is_volume_recreated(name) {
             self.copy_disappeared(index, at, name, node);
         }
+        self.confirm_binding(index, at, name);
+    }
+
+    /// Records that the bound node's copy has a record of its binding, if it has.
+    pub(in crate::apply) fn confirm_binding(&mut self, index: u64, at: Timestamp, name: &str) {
+        let is_new = self.volume_binding(name).is_some_and(|binding| {
+            let record = self.copy_record(name, binding.node);
+            !binding.is_confirmed
+                && record.is_some_and(|it| it.is_since(binding.since) && it.is_usable_with(binding))
+        });
+        if is_new && self.supports(Feature::ConfirmedBindings) {
+            self.edit_volume(index, at, name, |volume| {
+                if let Some(binding) = &mut volume.binding {
+                    binding.is_confirmed = true;
+                }
+            });
+        }
     }
 
     /// Reconsiders the tasks and snapshots of restored volumes whose [`Self::later_replica`] may have changed.

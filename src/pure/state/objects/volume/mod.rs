@@ -98,6 +98,10 @@ pub struct Binding {
     /// reports that copy as current.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_snapshot: Option<Timestamp>,
+    /// Whether the node has reported a record of this binding. An earlier record then shows that its
+    /// disk was put back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confirmed: bool,
 }
 
 /// How a volume came to be bound to its node.

@@ -61,11 +61,21 @@ impl CopyRecord {
         !matches!(self, Self::Current { .. } | Self::Sending { .. })
     }
 
+    /// Returns whether the node wrote this record for the binding at log index `since`, or a later one.
+    pub(crate) const fn is_since(self, since: u64) -> bool {
+        match self {
+            Self::Current { bound_at } => bound_at >= since,
+            Self::Sending { move_id, .. } => move_id >= since,
+            Self::Moved | Self::Released | Self::Partial | Self::Restored => false,
+        }
+    }
+
     /// Returns whether tasks may use the copy, given that `binding` names its node.
     pub fn is_usable_with(self, binding: &Binding) -> bool {
         let is_restored = binding.recovery.is_some();
         match self {
             _ if binding.pending_promotion(Some(self)).is_some() => false,
+            _ if binding.is_confirmed && !self.is_since(binding.since) => false,
             Self::Current { .. } => true,
             // A state that was restored during the move does not know whether it finished.
             Self::Sending { recovery, .. } => !is_restored || recovery == binding.recovery,
@@ -202,12 +212,12 @@ impl State {
         self.reported_copy(name, node)?.record
     }
 
-    /// Returns whether a restored state binds the volume to a copy that its node knows to be
-    /// outdated or incomplete.
+    /// Returns whether the volume is bound to a copy that its node knows to be outdated or
+    /// incomplete, because the state was restored or the node's disk was put back.
     pub fn is_binding_stale(&self, name: &str) -> bool {
         self.volume_binding(name).is_some_and(|binding| {
             let record = self.copy_record(name, binding.node);
-            binding.recovery.is_some()
+            (binding.recovery.is_some() || binding.is_confirmed)
                 && binding.promoted_snapshot.is_none()
                 && record.is_some_and(|it| !it.is_usable_with(binding))
         })
@@ -355,6 +365,7 @@ mod tests {
                 recovery,
                 identity: None,
                 promoted_snapshot: None,
+                is_confirmed: false,
                 created_at: None,
             }),
             is_outdated: node != NODE_A,
