@@ -56,6 +56,9 @@ impl Node {
     }
 
     async fn announce_move(&self, addr: String) {
+        // If this manager is elected, its own session brings the new address into the state.
+        let own = self.id.to_string();
+        self.endpoint.moves().record(&own, addr.as_str());
         let start = self.agent.describe().start;
         let request = ControlRequest::Moved { start, addr };
         let mut others = self.known_managers();
