@@ -93,14 +93,14 @@ fn fingerprints_are_forgotten_across_a_snapshot() {
 
 #[test]
 fn a_group_from_before_it_grew_replaces_no_later_history() {
-    let prevails = |agreeing: &[u64], voters: &[u64], own: &[u64]| {
+    let wins = |agreeing: &[u64], voters: &[u64], own: &[u64]| {
         let set = |ids: &[u64]| ids.iter().copied().collect();
-        super::prevails(&set(agreeing), &[set(voters)], &set(own))
+        prevails(&set(agreeing), &[set(voters)], &set(own))
     };
-    assert!(prevails(&[1, 2], &[1, 2, 3], &[1, 2, 3]));
-    assert!(prevails(&[2, 3], &[1, 2, 3], &[1]));
-    assert!(prevails(&[1], &[1], &[1, 2]));
-    assert!(!prevails(&[1], &[1, 2], &[1, 2]));
-    assert!(!prevails(&[1], &[1], &[1, 2, 3]));
-    assert!(!prevails(&[1, 2], &[1, 2, 3], &[1, 2, 3, 4, 5]));
+    assert!(wins(&[1, 2], &[1, 2, 3], &[1, 2, 3]));
+    assert!(wins(&[2, 3], &[1, 2, 3], &[1]));
+    assert!(wins(&[1], &[1], &[1, 2]));
+    assert!(!wins(&[1], &[1, 2], &[1, 2]));
+    assert!(!wins(&[1], &[1], &[1, 2, 3]));
+    assert!(!wins(&[1, 2], &[1, 2, 3], &[1, 2, 3, 4, 5]));
 }
