@@ -215,7 +215,7 @@ fn flipped_bit_fails_startup_with_location_and_advice() {
         assert!(*offset <= byte as u64, "{offset} for byte {byte}");
         let text = error.to_string();
         assert!(
-            text.contains("offset") && text.contains("clear its directory"),
+            text.contains("offset") && text.contains("move the directory raft"),
             "{text}"
         );
         assert_eq!(
