@@ -268,8 +268,7 @@ impl Volumes {
     }
 }
 
-/// Returns the volumes whose empty snapshot would replace files on the holder. Fails if the holder
-/// cannot keep those and update the rest.
+/// Returns the volumes whose empty snapshot would replace files on the holder.
 fn emptied_volumes(
     snapshot: &Snapshot,
     group: &SnapshotGroup,
@@ -280,11 +279,12 @@ fn emptied_volumes(
         if group.may_be_empty.contains(name) || !snapshot.is_empty(name)? {
             continue;
         }
-        match &request.nonempty {
-            Some(nonempty) => emptied.extend(nonempty.get(name).cloned()),
-            None if snapshot.had_content(name) => return Err(SnapshotError::Empty(name.clone())),
-            None => {}
-        }
+        emptied.extend(
+            request
+                .nonempty
+                .iter()
+                .filter_map(|it| it.get(name).cloned()),
+        );
     }
     Ok(emptied)
 }
