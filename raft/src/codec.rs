@@ -57,8 +57,8 @@ pub(crate) enum RequestBody {
     Wake,
     /// Like `ReadIndex`, for a [`Checkpoint`].
     Checkpoint,
-    /// Asks for the member's [`Standing`], with its fingerprint at `index`.
-    Standing {
+    /// Asks for the member's [`LogStatus`], with its fingerprint at `index`.
+    LogStatus {
         index: u64,
     },
     /// Gives the caller's address to a member that has refused it, and may not know it.
@@ -76,7 +76,7 @@ pub(crate) struct Checkpoint {
 
 /// How far a member's votes and its log go.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct LogStatus {
     pub(crate) ballot: LeaderId,
     pub(crate) last_log: Option<LogId>,
     pub(crate) membership: Membership,
@@ -118,7 +118,7 @@ pub(crate) enum Response {
     /// The response to a request that has no result.
     Done,
     Checkpoint(Checkpoint),
-    Standing(Standing),
+    LogStatus(LogStatus),
 }
 
 /// The reason why a member refused a request.

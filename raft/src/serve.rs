@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use crate::clock;
 use crate::codec::{
-    self, CodecError, Refusal, Request, RequestBody, Response, SnapshotChunk, Standing,
+    self, CodecError, LogStatus, Refusal, Request, RequestBody, Response, SnapshotChunk,
 };
 use crate::error::ReadError;
 use crate::integrity::{Fit, SharedGuard};
@@ -127,7 +127,7 @@ impl Server {
                 let checkpoint = self.reader.checkpoint().await;
                 Ok(Response::Checkpoint(checkpoint.map_err(read_refusal)?))
             }
-            RequestBody::Standing { index } => Ok(Response::Standing(self.standing(index))),
+            RequestBody::LogStatus { index } => Ok(Response::LogStatus(self.log_status(index))),
             RequestBody::Introduce(caller) => {
                 self.guard.update(|guard| guard.add_caller(caller));
                 Ok(Response::Done)
@@ -135,9 +135,9 @@ impl Server {
         }
     }
 
-    fn standing(&self, index: u64) -> Standing {
+    fn log_status(&self, index: u64) -> LogStatus {
         let server = self.consensus.server_metrics().borrow_watched().clone();
-        Standing {
+        LogStatus {
             ballot: server.vote.leader_id,
             last_log: self.consensus.data_metrics().borrow_watched().last_log,
             membership: server.membership_config.membership().clone(),

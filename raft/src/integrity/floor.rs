@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::codec::Standing;
+use crate::codec::LogStatus;
 use crate::member::MemberId;
 use crate::types::{LeaderId, LogId};
 
@@ -15,13 +15,13 @@ pub(super) struct Floor {
 }
 
 /// Returns the answer of the member with the newest whole log.
-pub(super) fn newest(answers: &BTreeMap<MemberId, Standing>) -> Option<&Standing> {
+pub(super) fn newest(answers: &BTreeMap<MemberId, LogStatus>) -> Option<&LogStatus> {
     let whole = answers.values().filter(|it| it.has_whole_log);
     whole.max_by_key(|it| it.last_log)
 }
 
 /// Returns the floor of member `own`, if the answers are enough to determine it.
-pub(super) fn find(own: MemberId, answers: &BTreeMap<MemberId, Standing>) -> Option<Floor> {
+pub(super) fn find(own: MemberId, answers: &BTreeMap<MemberId, LogStatus>) -> Option<Floor> {
     let newest = newest(answers)?;
     // Half of the voters, rounded up, have a member in common with every quorum.
     let meets_every_quorum = |voters: &BTreeSet<MemberId>| {

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use tokio::sync::{Notify, watch};
 
 use super::{Guard, Integrity, SharedGuard, floor, prevails};
-use crate::codec::{Checkpoint, RequestBody, Response, Standing};
+use crate::codec::{Checkpoint, LogStatus, RequestBody, Response};
 use crate::member::{Member, MemberId};
 use crate::network::CallError;
 use crate::read::Reader;
@@ -183,13 +183,15 @@ impl Inquiry {
         })
     }
 
-    /// Collects the standings of `members`, and of the voters that the newest log names.
-    async fn survey(&self, mut members: Vec<Member>, index: u64) -> BTreeMap<MemberId, Standing> {
+    /// Collects the log statuses of `members`, and of the voters that the newest log names.
+    async fn survey(&self, mut members: Vec<Member>, index: u64) -> BTreeMap<MemberId, LogStatus> {
         let mut asked = BTreeSet::from([self.id]);
         let mut answers = BTreeMap::new();
         for _ in 0..ROUNDS_MAX {
             members.retain(|member| asked.insert(member.id));
-            let calls = members.iter().map(|member| self.standing_of(member, index));
+            let calls = members
+                .iter()
+                .map(|member| self.log_status_of(member, index));
             answers.extend(join_all(calls).await.into_iter().flatten());
             let named = floor::newest(&answers).into_iter();
             let named = named.flat_map(|it| it.membership.nodes());
@@ -198,15 +200,15 @@ impl Inquiry {
         answers
     }
 
-    async fn standing_of(&self, member: &Member, index: u64) -> Option<(MemberId, Standing)> {
+    async fn log_status_of(&self, member: &Member, index: u64) -> Option<(MemberId, LogStatus)> {
         let deadline = self.reader.timing.for_peer(member.id).election_max;
-        let request = RequestBody::Standing { index };
+        let request = RequestBody::LogStatus { index };
         let network = &self.reader.network;
         match network
             .ask(member, CallKind::Other, request, deadline)
             .await
         {
-            Ok(Response::Standing(standing)) => Some((member.id, standing)),
+            Ok(Response::LogStatus(log_status)) => Some((member.id, log_status)),
             _ => None,
         }
     }

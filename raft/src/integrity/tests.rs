@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::floor::{self, Floor};
 use super::*;
-use crate::codec::Standing;
+use crate::codec::LogStatus;
 use crate::types::{Contact, Membership, log_id};
 
 const fn ballot(term: u64, node_id: MemberId) -> LeaderId {
@@ -16,14 +16,14 @@ fn floor_with(voters: u64, witnesses: &[MemberId]) -> Option<Floor> {
     let nodes = BTreeMap::from_iter((1..=voters).map(|id| (id, Contact::default())));
     let membership = Membership::new(vec![BTreeSet::from_iter(1..=voters)], nodes).unwrap();
     let answers = witnesses.iter().map(|id| {
-        let standing = Standing {
+        let log_status = LogStatus {
             ballot: ballot(3, 2),
             last_log: Some(log_id(3, 2, 100 - id)),
             membership: membership.clone(),
             has_whole_log: true,
             fingerprint: None,
         };
-        (*id, standing)
+        (*id, log_status)
     });
     floor::find(1, &answers.collect())
 }
