@@ -245,7 +245,11 @@ impl Manager {
         }
         // Managers dial each other at their recorded addresses, so this confirms our identity.
         self.config.introduced.send_replace(true);
-        transport::serve(connection, self.raft.subscribe()).await;
+        // A stopped manager stays in place until its successor runs, and must not keep its connections.
+        let serving = transport::serve(connection.clone(), self.raft.subscribe());
+        if self.stop.run_until_cancelled(serving).await.is_none() {
+            connection.close("Raft has stopped on this node");
+        }
     }
 
     /// Returns once this manager leads an initialized cluster, or has stopped.
