@@ -4,6 +4,7 @@
 mod files;
 mod migrations;
 mod network_moves;
+mod protection;
 mod prune;
 mod quota;
 mod rotation;

@@ -6,7 +6,6 @@ use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::compare::{comparable, summarize_changes};
 use swarmr_compose::order::{dependencies_first, volume_owners_first};
 use swarmr_compose::same;
-use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec, validate};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::judge::convergence::Phase;
@@ -96,7 +95,7 @@ impl Planner<'_> {
             ));
         }
         let (old, mut new) = comparable(spec, &service.spec, &self.network_names);
-        self.keep_backup_policies(&old, &mut new);
+        self.keep_protection(&old, &mut new);
         if !same(&old, &new) {
             admission::namespaces::apply_defaults(&mut new, self.state)?;
         }
@@ -141,62 +140,6 @@ impl Planner<'_> {
         let starts_tasks = service.is_redeployed_by(&admitted);
         self.effects.push(update(service, admitted, login));
         Ok(starts_tasks)
-    }
-
-    /// Only `off` ends the backups of a mount, so that neither a rollback nor a file that lacks a policy
-    /// from `service update` does.
-    fn keep_backup_policies(&mut self, old: &ServiceSpec, new: &mut ServiceSpec) {
-        let mut kept = Vec::new();
-        for (mount, policy) in old.backed_up_binds() {
-            if new.path_backup(&mount.target).is_none()
-                && new
-                    .mounts()
-                    .any(|other| other.is_bind() && other.target == mount.target)
-            {
-                new.set_path_backup(&mount.target, Some(&Setting::On(policy)));
-                kept.push((
-                    &mount.target,
-                    format!(
-                        "the label {PATH_BACKUP_LABEL}{} under deploy.labels",
-                        mount.target
-                    ),
-                ));
-            }
-        }
-        for mount in old.named_volumes() {
-            let Some(policy @ Setting::On(_)) = mount.protection().backup else {
-                continue;
-            };
-            let others = new
-                .swarmr
-                .iter_mut()
-                .flat_map(|extension| &mut extension.containers)
-                .flat_map(|container| &mut container.container_spec.mounts);
-            let same_volume: Vec<_> = new
-                .task_template
-                .container_spec
-                .mounts
-                .iter_mut()
-                .chain(others)
-                .filter(|other| other.source == mount.source)
-                .collect();
-            if !same_volume.is_empty()
-                && same_volume
-                    .iter()
-                    .all(|other| other.protection().backup.is_none())
-            {
-                for other in same_volume {
-                    other.set_backup(Some(&policy));
-                }
-                kept.push((&mount.target, "x-swarmr.backup of its volume".to_owned()));
-            }
-        }
-        let name = &new.name;
-        for (target, key) in kept {
-            self.preview.warnings.push(format!(
-                "{target} of service {name} keeps a backup policy that the file lacks: set {key} to a policy, or to off"
-            ));
-        }
     }
 
     /// Returns the spec as the service's own endpoints would store it.
