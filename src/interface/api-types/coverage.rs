@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::protection::PATH_BACKUP_LABEL;
+use swarmr_spec::shell::quote;
 
 use crate::protection::VolumeBackups;
 
@@ -83,7 +84,8 @@ impl Coverage {
         let name = &self.name;
         let service = self.services.first().map_or("SERVICE", String::as_str);
         let set = |setting: &str| {
-            format!("swarmr service update --volume-backup {name}:{setting} {service}")
+            let setting = quote(&format!("{name}:{setting}"));
+            format!("swarmr service update --volume-backup {setting} {service}")
         };
         match self.kind {
             _ if self.backups.is_some() => format!("run swarmr backup run {}", self.backup_name),
@@ -99,8 +101,9 @@ impl Coverage {
                 "mount a named volume there, or if it is disposable, add {PATH_BACKUP_LABEL}{name}=off to its deploy.labels"
             ),
             DataKind::BindMount => format!(
-                "run {}, or with {name}:off if it is disposable",
-                set("to=DESTINATION")
+                "run {}, or with {} if it is disposable",
+                set("to=DESTINATION"),
+                quote(&format!("{name}:off"))
             ),
             DataKind::AnonymousVolume => format!(
                 "mount a named volume there, or if it is disposable, run {}",
@@ -122,5 +125,25 @@ impl fmt::Display for Coverage {
             write!(f, " on {}", self.nodes.join(", "))?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_stays_one_word_of_the_suggested_command() {
+        let mount = Coverage {
+            kind: DataKind::BindMount,
+            name: "/my files $(id)".to_owned(),
+            services: vec!["web".to_owned()],
+            ..Coverage::default()
+        };
+        assert_eq!(
+            mount.advice(),
+            "run swarmr service update --volume-backup '/my files $(id):to=DESTINATION' web, or with \
+             '/my files $(id):off' if it is disposable"
+        );
     }
 }

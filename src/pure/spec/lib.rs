@@ -57,6 +57,7 @@ pub mod secret_variables;
 pub mod selector;
 pub mod semantics;
 pub mod service;
+pub mod shell;
 pub mod subnet6;
 pub mod taint;
 pub mod template;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use swarmr_client::SshAddress;
+use swarmr_spec::shell::quote;
 
 use super::context::Context;
 use super::endpoint::{context_id, docker_config_dir};
@@ -39,7 +40,7 @@ pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
     } else {
         safe_format!(
             "\nTo use the docker command with this cluster:\n\n    export DOCKER_HOST={}",
-            host
+            quote(&host)
         )
     });
     if let Some(user) = stores.iter().find_map(|store| store.0.owner.as_ref()) {
@@ -77,7 +78,7 @@ pub(crate) fn create_over_ssh(context: &Context, manager: &SshAddress, is_quiet:
             name
         )
     } else {
-        safe_format!("\nTo use this cluster from here:\n\n    export SWARMR_HOST={}", manager)
+        safe_format!("\nTo use this cluster from here:\n\n    export SWARMR_HOST={}", quote(&manager.to_string()))
     });
 }
 

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde::Deserialize;
 use swarmr_io::credential::{AuthConfig, ask_helper, server};
 use swarmr_spec::image::registry;
+use swarmr_spec::shell::quote;
 
 use super::endpoint::docker_config_dir;
 use super::input;
@@ -63,7 +64,8 @@ pub(crate) async fn for_image(image: &str) -> Result<String, Failure> {
             path().display()
         ))
         .next(format!(
-            "Run \"docker login {host}\", or omit --with-registry-auth."
+            "Run \"docker login {}\", or omit --with-registry-auth.",
+            quote(host)
         ))
     })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_spec::build::namespace_of;
+use swarmr_spec::shell::quote;
 use swarmr_state::{Node, Op, Rejected};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -35,7 +36,7 @@ impl RequestContext {
             problem: format!(
                 "namespace {namespace} cannot be created, because it would take over the images of \
                  an earlier one; choose another name, or run swarmr image rm {}",
-                Vec::from_iter(names).join(" ")
+                Vec::from_iter(names.iter().map(|name| quote(name))).join(" ")
             ),
         })
     }

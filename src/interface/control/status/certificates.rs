@@ -2,6 +2,7 @@
 
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::Timestamp;
+use swarmr_spec::shell::quote;
 use swarmr_state::State;
 
 use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
@@ -89,7 +90,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
                 "the root CA rotation of cluster {} is blocked: node {name} is down and has only the old root",
                 cluster.id
             ),
-            format!("start {name}; if it is permanently lost: swarmr node rm {name}; {abort_hint}"),
+            format!("start {name}; if it is permanently lost: swarmr node rm {}; {abort_hint}", quote(name)),
         );
     }
     summarize_excess(report, first, "nodes block the rotation", abort_hint);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use swarmr_api_types::node::is_blocked;
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
+use swarmr_spec::shell::quote;
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::node::NodeState;
@@ -156,7 +157,8 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
             (
                 "down",
                 format!(
-                    "restart it; if it runs, its log says why it cannot connect; if it is permanently lost: swarmr node rm {name}"
+                    "restart it; if it runs, its log says why it cannot connect; if it is permanently lost: swarmr node rm {}",
+                    quote(name)
                 ),
             )
         } else {
@@ -210,7 +212,8 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
             (name, None),
             format!("node {name} is not drained: {count} {tasks} left: {first}"),
             format!(
-                "{suggestion}, or stop the remaining tasks with swarmr node drain --force {name}"
+                "{suggestion}, or stop the remaining tasks with swarmr node drain --force {}",
+                quote(name)
             ),
         );
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::volume::progress;
 use swarmr_spec::NodeId;
+use swarmr_spec::shell::quote;
 use swarmr_state::objects::volume::{Affinity, BindCause, CopyRecord, Volume, VolumeProblem};
 use swarmr_state::{Service, State};
 
@@ -46,7 +47,7 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     }
     for (name, node) in outdated.into_iter().take(MAX_PROBLEMS) {
         let host = state.volume_host(name, node);
-        let removal = format!("swarmr volume rm --node {host} {name} deletes it");
+        let removal = format!("swarmr volume rm --node {} {name} deletes it", quote(&host));
         let warning = match state.copy_record(name, node) {
             // The node does not know yet that its copy is outdated, or knows that it is not.
             Some(CopyRecord::Current { .. } | CopyRecord::Sending { .. }) => continue,
@@ -58,7 +59,8 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
                 };
                 format!(
                     "node {host} keeps a {kind} copy of volume {name}, which may hold data that no other copy \
-                     has: swarmr volume backup --node {host} {name} saves it"
+                     has: swarmr volume backup --node {} {name} saves it",
+                    quote(&host)
                 )
             }
             Some(CopyRecord::Partial) => {
@@ -99,7 +101,8 @@ fn describe_stale_binding(state: &State, volume: &Volume, report: &mut StatusRep
                  node {newer} since {newer_since}"
             ),
             format!(
-                "run swarmr volume bind {name} {newer} to use the later copy, or name {bound} to keep the earlier one"
+                "run swarmr volume bind {name} {} to use the later copy, or name {bound} to keep the earlier one",
+                quote(&newer)
             ),
         )
     } else if let Some(advice) = state.later_replica_advice(name) {
@@ -146,7 +149,8 @@ fn describe_unknown_copies(state: &State, volume: &Volume, report: &mut StatusRe
             let host = state.volume_host(name, node);
             report.warnings.push(format!(
                 "node {host} has another copy of volume {name} that tasks have used, and that may hold \
-                 later data: swarmr volume backup --node {host} {name} saves it"
+                 later data: swarmr volume backup --node {} {name} saves it",
+                quote(&host)
             ));
         }
     }
@@ -198,9 +202,9 @@ fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
         };
         report.warnings.push(format!(
             "the upgrade bound service {0} to volume {name} on node {host}, so it no longer fails over; to unbind \
-             it: swarmr service update --volume-pin {1}=false {0}",
+             it: swarmr service update --volume-pin {1} {0}",
             service.name(),
-            mount.unwrap_or(name)
+            quote(&format!("{}=false", mount.unwrap_or(name)))
         ));
     }
 }
@@ -220,9 +224,10 @@ fn describe_split(state: &State, service: &Service, report: &mut StatusReport) {
             report.warnings.push(format!(
                 "the replicas of {0} write to separate copies of volume {name} on {1} nodes: merge the \
                  copies on one node and run swarmr volume bind {name} NODE, or keep them separate with \
-                 swarmr service update --volume-pin {name}=false {0}",
+                 swarmr service update --volume-pin {2} {0}",
                 service.name(),
-                nodes.len()
+                nodes.len(),
+                quote(&format!("{name}=false"))
             ));
         }
     }
@@ -266,7 +271,9 @@ fn describe_left_behind(state: &State, service: &Service, report: &mut StatusRep
     let what = format!(
         "a replica of {service} moved to another node and left its copy of volume {name} behind on node {host}{more}"
     );
-    let next =
-        format!("save what you need from it, then run swarmr volume rm --node {host} {name}");
+    let next = format!(
+        "save what you need from it, then run swarmr volume rm --node {} {name}",
+        quote(&host)
+    );
     report.warning(VOLUME_LEFT_BEHIND, service, &what, &next);
 }

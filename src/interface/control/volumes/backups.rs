@@ -6,6 +6,7 @@ use swarmr_api_types::destination::StoredBackup;
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::remote::ClientRole;
+use swarmr_spec::shell::quote;
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::State;
 use swarmr_state::objects::protection::{Destination, ProtectionChange, RestoredBackup};
@@ -250,8 +251,9 @@ fn choose_node(
     let hostname = state.volume_host(name, node);
     let problem = match state.node(node) {
         Some(node) if !node.responds() => format!(
-            "node {hostname} does not respond. If it is gone, run `swarmr node rm --force {hostname}` and \
-             restore again"
+            "node {hostname} does not respond. If it is gone, run `swarmr node rm --force {}` and \
+             restore again",
+            quote(&hostname)
         ),
         _ => return Ok(node),
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_spec::shell::quote;
 use swarmr_spec::volume::NameScope;
 use swarmr_spec::{ServiceId, ServiceSpec, UpdateOrder};
 use swarmr_state::State;
@@ -133,7 +134,8 @@ fn single_copy_warning(state: &State, spec: &ServiceSpec, name: &str) -> Option<
         let host = state.volume_host(name, holder);
         format!(
             "only node {host} has volume {name}, so tasks on other nodes start without its data; \
-             keep them there with `swarmr volume bind {name} {host}`, or mount it with pin=false"
+             keep them there with `swarmr volume bind {name} {}`, or mount it with pin=false",
+            quote(&host)
         )
     })
 }

@@ -10,6 +10,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
+use swarmr_spec::shell::quote;
 use swarmr_spec::{Autopilot, Nanos, Role, parse};
 use swarmr_state::{Named as _, Node, Op, State};
 
@@ -69,9 +70,10 @@ fn reject_manual_role_change(state: &State, node: &Node, role: Role) -> Result<(
     let hint = match role {
         Role::Manager => String::new(),
         Role::Worker => format!(
-            "to replace it with another node, run swarmr node update --label-add {}={} {name}; ",
+            "to replace it with another node, run swarmr node update --label-add {}={} {}; ",
             Autopilot::LABEL,
-            Autopilot::NEVER
+            Autopilot::NEVER,
+            quote(name)
         ),
     };
     let why = format!(
@@ -111,7 +113,8 @@ pub(crate) async fn transfer_leadership(api: &Api, name: &str) -> HandlerResult 
     let node = state.find_node(name)?;
     if node.member.is_none() {
         return Err(ApiError::bad_request(format!(
-            "node {name} is not a manager, so it cannot be the leader. Promote it first (swarmr node promote {name})"
+            "node {name} is not a manager, so it cannot be the leader. Promote it first (swarmr node promote {})",
+            quote(name)
         )));
     }
     api.control.hand_over(node.id).await?;

@@ -3,6 +3,7 @@
 
 use swarmr_spec::build::{BUILDER_LABEL, BuilderScope};
 use swarmr_spec::remote::ClientRole;
+use swarmr_spec::shell::quote;
 
 use crate::{Denied, Policy};
 
@@ -46,7 +47,7 @@ impl Policy<'_> {
         let remedy = match suggested {
             Some(node) => format!(
                 "run \"swarmr node update --label-add {BUILDER_LABEL}={namespace} {}\"",
-                node.description.hostname
+                quote(&node.description.hostname)
             ),
             None => format!("add \",{namespace}\" to the label {BUILDER_LABEL} of a node"),
         };

@@ -1,6 +1,7 @@
 //! The changes that a suggestion can propose, and their wording.
 
 use swarmr_spec::extension::PortBinding;
+use swarmr_spec::shell::quote;
 
 use super::filter_failures::{SizeUnit, bytes, cpus};
 
@@ -82,11 +83,16 @@ impl Fix {
     pub(super) fn text(&self, node: &str) -> String {
         match self {
             Self::Activate => {
-                format!("activate {node}: swarmr node update --availability active {node}")
+                format!(
+                    "activate {node}: swarmr node update --availability active {}",
+                    quote(node)
+                )
             }
             Self::SetLabel { key, value } => {
                 format!(
-                    "add label {key}={value} to {node}: swarmr node update --label-add {key}={value} {node}"
+                    "add label {key}={value} to {node}: swarmr node update --label-add {} {}",
+                    quote(&format!("{key}={value}")),
+                    quote(node)
                 )
             }
             Self::RaiseMaxReplicas { limit } => {

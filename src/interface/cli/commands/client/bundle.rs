@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use swarmr_api_types::client::ClientCreated;
+use swarmr_spec::shell::quote;
 use tar::{Builder, Header};
 
 use super::kubeconfig::Kubeconfig;
@@ -80,27 +81,26 @@ impl Bundle {
 
     pub(super) fn kubectl_instructions(&self) -> SafeText {
         let file = self.absolute().join(KUBECONFIG);
-        safe_format!("export KUBECONFIG={}\n", file.display())
+        safe_format!("export KUBECONFIG={}\n", quote(&file.to_string_lossy()))
     }
 
     pub(super) fn docker_instructions(&self, name: &str, address: &str) -> SafeText {
         let dir = self.absolute();
-        let dir = dir.display();
+        let host = quote(&format!("tcp://{address}"));
         safe_format!(
-            "docker context import {} {}/{}\n\
+            "docker context import {} {}\n\
              docker --context {} service ls\n\n\
              or, without a context:\n\n\
-             export SWARMR_HOST=tcp://{}\n\
-             export DOCKER_HOST=tcp://{}\n\
+             export SWARMR_HOST={}\n\
+             export DOCKER_HOST={}\n\
              export DOCKER_TLS_VERIFY=1\n\
              export DOCKER_CERT_PATH={}\n",
             name,
-            dir,
-            CONTEXT,
+            quote(&dir.join(CONTEXT).to_string_lossy()),
             name,
-            address,
-            address,
-            dir
+            host,
+            host,
+            quote(&dir.to_string_lossy())
         )
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use swarmr_api_types::node::{Drain, DrainingTask};
 use swarmr_client::api;
+use swarmr_spec::shell::quote;
 use swarmr_spec::{Availability, Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -124,6 +125,7 @@ fn blocked_by_volumes_error(node: &str, drain: &Drain) -> Option<Failure> {
         "node {node} keeps the tasks that are bound to its volumes: {}",
         bound.join(", ")
     );
+    let node = quote(node);
     Some(Failure::new(Exit::Unschedulable, text).next(format!(
         "Move them with \"swarmr node drain --move-volumes {node}\" or \"swarmr volume move VOLUME NODE\", \
          or stop them with \"swarmr node drain --force {node}\"."
@@ -187,6 +189,7 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
         tokio::select! {
             () = tokio::time::sleep(POLL_PERIOD) => {}
             _ = interrupt.recv() => {
+                let name = quote(&name);
                 return Err(Failure::new(
                     Exit::Interrupted,
                     "interrupted: the drain continues in the background",

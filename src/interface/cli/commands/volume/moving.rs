@@ -4,6 +4,7 @@ use clap::Args;
 use swarmr_api_types::format::word;
 use swarmr_api_types::volume::{CopyStatus, MoveOutcome, MovePhase, MoveProgress, Volume};
 use swarmr_client::api;
+use swarmr_spec::shell::quote;
 
 use super::{bound_to, post};
 use crate::connect::context::Context;
@@ -113,7 +114,7 @@ async fn move_and_wait(
     if let Some(old) = old.filter(|_| !quiet) {
         context.say(&format!(
             "{name}: moved to {}. The old copy is kept; \"swarmr volume rm --node {} {name}\" deletes it.",
-            after.node, old.node
+            after.node, quote(&old.node)
         ));
     }
     Ok(())

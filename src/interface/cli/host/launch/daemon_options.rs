@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use swarmr_spec::shell::quote;
+
 use crate::connect::options::Global;
 use crate::connect::options::{DEFAULT_ENGINE, DEFAULT_SOCKET, DEFAULT_STATE_DIR, MachineFlags};
-use crate::host::remote::quote;
 
 /// The options that say where a daemon keeps its files and containers.
 const PATHS: [&str; 3] = ["--state-dir", "--socket", "--engine"];

@@ -5,8 +5,9 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use swarmr_api_types::SwarmInfo;
+use swarmr_spec::shell::quote;
 
-use super::shell::{Login, Shell, quote};
+use super::shell::{Login, Shell};
 use crate::connect::options::MachineFlags;
 use crate::output::failure::Failure;
 

@@ -12,4 +12,4 @@ mod shell;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::shell::{Login, Shell, Staged, quote};
+pub(crate) use self::shell::{Login, Shell, Staged};

@@ -5,10 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use swarmr_api_types::SwarmInfo;
 use swarmr_client::SshAddress;
 use swarmr_spec::Role;
+use swarmr_spec::shell::quote;
 
 use super::facts::{Facts, Interface};
 use super::firewall;
-use super::shell::{Staged, quote};
+use super::shell::Staged;
 use crate::host::artifact::{Architecture, Artifact, Kind};
 use crate::host::launch::DaemonOption;
 use crate::output::failure::{Exit, Failure};

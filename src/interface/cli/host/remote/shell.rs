@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use swarmr_api_types::SwarmInfo;
 use swarmr_client::{SshAddress, socket_directory};
+use swarmr_spec::shell::quote;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStderr};
@@ -369,15 +370,6 @@ impl Login {
             server_address: words.nth(2).unwrap_or_default().to_owned(),
         })
     }
-}
-
-/// Quotes one word for a POSIX shell.
-pub(crate) fn quote(word: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-./:,@+".contains(it);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Returns the line that makes [`INTERPRETER`] run `script`.

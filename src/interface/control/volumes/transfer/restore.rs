@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarmr_api_types::volume_archive::VolumeRestored;
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::NodeId;
+use swarmr_spec::shell::quote;
 use swarmr_state::State;
 use swarmr_state::objects::volume::{Affinity, BindCause, CopyRecord, VolumeAction};
 use tokio::time::timeout;
@@ -108,10 +109,11 @@ impl ArchiveTransfer {
         let state = self.api.control.local_state();
         let name = &self.name;
         let hostname = self.hostname;
+        let bind = format!("swarmr volume bind {name} {}", quote(&hostname));
         let other_node = state.volume_node(name).filter(|bound| *bound != self.node);
         let warning = other_node.map(|bound| {
             format!(
-                "tasks use the copy on node {}; run `swarmr volume bind {name} {hostname}` to use this one",
+                "tasks use the copy on node {}; run `{bind}` to use this one",
                 state.volume_host(name, bound)
             )
         });
@@ -119,7 +121,7 @@ impl ArchiveTransfer {
             may_miss_copy(&state, name, self.node).then(|| {
                 format!(
                     "volume {name} is not bound, so tasks on other nodes do not get the restored data; \
-                     restore it there too, or run `swarmr volume bind {name} {hostname}` to use only this copy"
+                     restore it there too, or run `{bind}` to use only this copy"
                 )
             })
         });

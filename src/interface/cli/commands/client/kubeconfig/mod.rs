@@ -13,6 +13,7 @@ use swarmr_client::api;
 use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::{API_PORT, KubernetesApi};
 use swarmr_spec::remote::validate_client_name;
+use swarmr_spec::shell::quote;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -108,7 +109,8 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
     }
     if let Some(previous) = previous.filter(|previous| *previous != args.name) {
         context.say(&format!(
-            "To switch back: kubectl config use-context {previous}"
+            "To switch back: kubectl config use-context {}",
+            quote(&previous)
         ));
     }
     if let Some(ClientCreated { client, .. }) = &created {

@@ -8,6 +8,7 @@ use swarmr_api_types::node::Reachability;
 use swarmr_api_types::{Node, SwarmInfo, SwarmInit};
 use swarmr_client::api;
 use swarmr_spec::Role;
+use swarmr_spec::shell::quote;
 use tokio::time::Instant;
 
 use super::Request;
@@ -20,7 +21,7 @@ use crate::host::check::restic;
 use crate::host::launch;
 use crate::host::remote::facts::Facts;
 use crate::host::remote::plan::{self, Entry, Goal, HostPlan};
-use crate::host::remote::{Shell, change, preflight, quote};
+use crate::host::remote::{Shell, change, preflight};
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_writeln, word};
 

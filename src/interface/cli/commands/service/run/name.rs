@@ -2,6 +2,7 @@
 
 use swarmr_compose::NAMESPACE;
 use swarmr_spec::build::{internal_name, namespace_of};
+use swarmr_spec::shell::quote;
 use swarmr_spec::{ServiceSpec, image};
 
 use crate::output::failure::{Exit, Failure};
@@ -25,7 +26,8 @@ pub(super) fn reject_directory(image: &str) -> Result<(), Failure> {
     }
     Err(
         Failure::usage(format!("{image} is a path, not an image")).next(format!(
-            "To build and run it, use \"swarmr run --build {image}\"."
+            "To build and run it, use \"swarmr run --build {}\".",
+            quote(image)
         )),
     )
 }

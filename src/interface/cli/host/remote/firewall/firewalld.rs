@@ -7,10 +7,10 @@ use std::net::Ipv4Addr;
 
 use swarmr_net_core::TUNNEL_DEVICE;
 use swarmr_net_core::host_firewall::{Frontend, firewalld_command};
+use swarmr_spec::shell::quote;
 
 use super::{Facts, Goal, client_ports, covers, node_ports};
 use crate::host::remote::plan::node_interfaces;
-use crate::host::remote::quote;
 
 #[derive(Debug, PartialEq, Eq)]
 struct Zone<'a> {
