@@ -9,6 +9,8 @@ use crate::config::Templating;
 use crate::file::{FileKind, FileReference};
 use crate::{ConfigSpec, ContainerSpec, SecretSpec, template};
 
+const EMPTY_FIX: &str = "it is empty, so fill its file or variable";
+
 /// Returns all validation errors of a config.
 pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
     let mut findings = Findings::default();
@@ -19,7 +21,11 @@ pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
             "Data",
             format!("{length} bytes"),
             "config data must be larger than 0 and at most 1024000 bytes",
-            "put larger files into an image or a volume",
+            if length == 0 {
+                EMPTY_FIX
+            } else {
+                "put larger files into an image or a volume"
+            },
         );
     }
     check_template(spec.templating.as_ref(), &spec.data.0, &mut findings);
@@ -36,7 +42,7 @@ pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
             "Data",
             format!("{length} bytes"),
             "secret data must be larger than 0 and less than 512000 bytes",
-            "",
+            if length == 0 { EMPTY_FIX } else { "" },
         );
     }
     check_template(spec.templating.as_ref(), spec.data.expose(), &mut findings);

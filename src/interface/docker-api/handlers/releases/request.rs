@@ -153,10 +153,24 @@ fn decode_files<S: FileResource>(entries: &[Value]) -> Result<Vec<FileEntry<S>>,
         if let Ok(External { name }) = External::deserialize(entry) {
             return Ok(FileEntry::External(name));
         }
-        let (spec, warnings) = S::admit_new(entry.to_string().as_bytes())?;
+        let admitted = S::admit_new(entry.to_string().as_bytes());
+        let (spec, warnings) = admitted.map_err(|error| name_file::<S>(error, entry))?;
         Ok(FileEntry::Defined { spec, warnings })
     };
     entries.iter().map(decode).collect()
+}
+
+/// Adds the entry's name to each of its problems, because a stack has many secrets and configs.
+fn name_file<S: FileResource>(mut error: ApiError, entry: &Value) -> ApiError {
+    let name = entry["Name"].as_str().unwrap_or_default();
+    if error.body.problems.is_empty() {
+        error.body.message = format!("{} {name}: {}", S::KIND.word(), error.body.message);
+        return error;
+    }
+    for problem in &mut error.body.problems {
+        problem.field = format!("{} of {name}", problem.field);
+    }
+    ApiError::invalid(S::KIND.word(), error.body.problems)
 }
 
 /// Checks the objects of a release as Docker's endpoints would.
