@@ -215,7 +215,9 @@ impl From<DeployError> for Failure {
                 };
                 Self::new(Exit::NotFound, message).next(format!("Create it with \"{create}\"."))
             }
-            DeployError::NotBuilt { .. } => Self::usage(message),
+            DeployError::NotBuilt { .. } | DeployError::UnprotectedNetwork { .. } => {
+                Self::usage(message)
+            }
             DeployError::TimedOut { .. } => Self::new(Exit::TimedOut, message)
                 .next("The tasks are stopping in the background; run the command again to finish."),
         }

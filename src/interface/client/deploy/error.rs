@@ -11,6 +11,13 @@ pub enum DeployError {
     #[error("{noun} {name} is declared as external, but the cluster has no such {noun}")]
     Missing { noun: &'static str, name: String },
     #[error(
+        "the external network {name} is not {protection}, and a network cannot be changed: name one that is, or remove that setting from the Compose file"
+    )]
+    UnprotectedNetwork {
+        name: String,
+        protection: &'static str,
+    },
+    #[error(
         "service {service} has no image yet: build it from the directory of the Compose file with \"swarmr stack deploy --build {stack}\""
     )]
     NotBuilt { service: String, stack: String },

@@ -41,7 +41,7 @@ impl Plan {
         // Read first, so that a release that changes the images that are kept below makes this plan stale.
         let newest = client.stack_status(&stack.name).await?.newest;
         prepare(options, &mut stack, change_log).await?;
-        networks::check(client, &stack.networks, change_log).await?;
+        let network_warnings = networks::check(client, &stack.networks).await?;
         let has_files = limit_source(&mut source);
         let own_networks = stack
             .networks
@@ -71,6 +71,7 @@ impl Plan {
             },
         };
         let mut plan = Self::request(client, stack.name, request, newest).await?;
+        plan.preview.warnings.extend(network_warnings);
         if !has_files && plan.has_changes() {
             plan.preview.warnings.push(WITHOUT_FILES.to_owned());
         }

@@ -4,6 +4,7 @@
 mod files;
 mod migrations;
 mod network_moves;
+mod networks;
 mod protection;
 mod prune;
 mod quota;
@@ -130,9 +131,7 @@ impl<'a> Planner<'a> {
         self.check_names(&specs)?;
         self.disabled = desired.disabled_services;
         self.check_renames(&specs.services)?;
-        for network in desired.networks {
-            self.plan_network(network)?;
-        }
+        self.plan_networks(desired.networks)?;
         let secrets = self.plan_files(desired.secrets, &specs.services)?;
         let configs = self.plan_files(desired.configs, &specs.services)?;
         for spec in &mut specs.services {
@@ -229,21 +228,6 @@ impl<'a> Planner<'a> {
             .selector_services
             .iter()
             .try_for_each(|spec| self.plan_selector(spec))
-    }
-
-    fn plan_network(&mut self, create: NetworkCreate) -> Result<(), RequestError> {
-        let name = create.name.clone();
-        if self.network_names.values().any(|it| *it == name)
-            || self.new_networks.contains_key(&name)
-        {
-            return Ok(());
-        }
-        let id = NetworkId::from_bits(self.api.control.fresh_id());
-        let op = self.validator.network(id, create)?;
-        self.describe(PlannedAction::Create, "network", &name, "");
-        self.effects.push(op);
-        self.new_networks.insert(name, id);
-        Ok(())
     }
 
     fn plan_policy(&mut self, spec: &NetworkPolicySpec) {

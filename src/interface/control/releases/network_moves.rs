@@ -1,7 +1,7 @@
 //! Keeps services connected while a release moves them to another network.
 
-use swarmr_spec::ServiceSpec;
 use swarmr_spec::service::NetworkAttachmentConfig;
+use swarmr_spec::{NetworkSpec, ServiceSpec};
 use swarmr_state::Op;
 use swarmr_state::objects::migration::runs_once;
 
@@ -82,33 +82,36 @@ impl Planner<'_> {
         networks
     }
 
-    /// Staying must not keep access that the release removes: to another stack, or to the outside.
+    /// Staying must not keep what the release removes: access to another stack or to the outside, or
+    /// traffic in plain text.
     fn may_stay_on(&self, name: &str, specs: &[ServiceSpec]) -> bool {
         let Some(network) = self.state.networks().find(|it| it.name() == name) else {
             return false;
         };
-        let is_internal = |name: &str| {
-            let created = self.effects.iter().filter_map(|op| match op {
-                Op::CreateNetwork { spec, .. } => Some(&**spec),
-                _ => None,
-            });
-            self.state
-                .networks()
-                .map(|it| &it.spec)
-                .chain(created)
-                .any(|it| it.name == name && it.internal)
+        let attachments = Vec::from_iter(specs.iter().flat_map(|it| self.named_networks(it)));
+        let created = self.effects.iter().filter_map(|op| match op {
+            Op::CreateNetwork { spec, .. } => Some(&**spec),
+            _ => None,
+        });
+        let is_stricter = |other: &NetworkSpec| {
+            (other.internal && !network.spec.internal)
+                || (other.is_encrypted() && !network.spec.is_encrypted())
         };
+        let uses_stricter = self
+            .state
+            .networks()
+            .map(|it| &it.spec)
+            .chain(created)
+            .any(|other| {
+                is_stricter(other) && attachments.iter().any(|it| it.target == other.name)
+            });
         let mut users = self
             .state
             .services()
             .filter(|it| self.state.networks_of(&it.spec).contains(&network.id));
         self.has_label(&network.spec.labels)
             && users.all(|it| self.has_label(&it.spec.labels))
-            && (network.spec.internal
-                || !specs
-                    .iter()
-                    .flat_map(|it| self.named_networks(it))
-                    .any(|it| is_internal(&it.target)))
+            && !uses_stricter
     }
 }
 
