@@ -250,11 +250,11 @@ fn rollbacks_run_no_older_migration_unless_asked() -> Result<()> {
         run(node, "stack rollback --to 1 --run-migrations shop");
         assert_eq!(image(&newest_task()?), "once:1");
 
-        // Forward to a newer migration than the last, and then to the last one itself.
-        for _ in 0..2 {
+        // The earlier migration has run, so the later one is due again, but only once.
+        for is_due in [true, false] {
             run(node, "stack rollback --to 4 shop");
             assert_eq!(image(&newest_task()?), "once:3");
-            assert!(attempts.insert(text(&newest_task()?, "/ID")));
+            assert_eq!(attempts.insert(text(&newest_task()?, "/ID")), is_due);
             run(node, "stack rollback --to 1 shop");
         }
     }

@@ -26,6 +26,7 @@ mod jobs;
 mod joining;
 mod kubernetes;
 mod leaving;
+mod life_cycle;
 mod limits;
 mod loads;
 mod locking;

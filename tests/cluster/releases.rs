@@ -316,19 +316,17 @@ fn a_worker_that_is_meant_to_exit_can_be_updated() -> Result<()> {
 }
 
 #[test]
-fn extended_a_worker_that_exits_after_some_work_needs_no_delay() -> Result<()> {
+fn extended_a_worker_that_exits_after_its_monitor_time_needs_no_delay() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let mut services = json!({"worker": {"image": "web:1", "deploy": {
-        "update_config": {"monitor": "10s", "failure_action": "rollback"},
+        "update_config": {"monitor": "5s", "failure_action": "rollback"},
         "rollback_config": {"monitor": "100ms"},
     }}});
     deploy(node, &services)?.ok()?;
     services["worker"]["image"] = json!("completes-after-8:2");
     deploy(node, &services)?.ok()?;
-    // A backend must keep running.
-    services["worker"]["image"] = json!("completes-after-8:3");
-    services["front"] = json!({"image": "web:1", "depends_on": ["worker"]});
+    services["worker"]["image"] = json!("completes-after-2:3");
     let failed = deploy(node, &services)?;
     assert_eq!(failed.code, Some(8), "{failed}");
     Ok(())

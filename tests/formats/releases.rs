@@ -18,8 +18,8 @@ use swarmr_state::objects::release::{
     StackHistory,
 };
 use swarmr_state::objects::release_progress::{
-    ReleaseFailure, ReleaseFailureKind, ReleaseProgress, SavedService, StackObject, StagedCommit,
-    UndoLog,
+    Baseline, ReleaseFailure, ReleaseFailureKind, ReleaseProgress, SavedService, StackObject,
+    StagedCommit, UndoLog,
 };
 use swarmr_state::objects::service::Previous;
 use swarmr_state::{Meta, Op, Secret};
@@ -120,6 +120,8 @@ pub(super) fn commit() -> ReleaseStep {
         effects: vec![Op::RemoveService { id: WEB }],
         removals: vec![StackObject::Service(WEB)],
         skips_migrations: true,
+        skipped: [].into(),
+        baseline: Baseline::default(),
         is_rotation: true,
         always_rolls_back: true,
         timeout: Some(Nanos::from_secs(60)),
@@ -160,6 +162,7 @@ fn release_progress_formats_are_compatible_with_releases() {
             message: "a task has failed".to_owned(),
             rolls_back: true,
             stops_task: true,
+            skipped: None,
         }),
     ];
     check_all_variants(
@@ -219,6 +222,7 @@ fn release_progress_formats_are_compatible_with_releases() {
         obsolete_migrations: [WEB].into(),
         removals,
         undo,
+        baseline: Baseline::default(),
     };
     let release = Release {
         number: 2,
@@ -245,6 +249,16 @@ fn release_progress_formats_are_compatible_with_releases() {
         has_completed: true,
     };
     check_sample(&mut group, "ReleasedService", &completed);
+    let baseline = Baseline {
+        running: [WEB].into(),
+        broken: [WEB].into(),
+    };
+    check_sample(&mut group, "Baseline", &baseline);
+    let succeeded = ReleaseVerdict::Succeeded {
+        completed: [WEB].into(),
+        message: "service shop_worker has exited with 0".to_owned(),
+    };
+    check_sample(&mut group, "ReleaseVerdict-Succeeded", &succeeded);
     check_sample(
         &mut group,
         "StagedCommit",

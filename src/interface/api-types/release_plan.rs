@@ -130,10 +130,6 @@ pub struct ReleasePlan {
     pub rollback_to: Option<u64>,
     /// What prevents the rollback, each with its remedy.
     pub problems: Vec<String>,
-    /// The volumes that a skipped migration writes to and other services use. They keep the files of a
-    /// newer release.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub newer_volumes: Vec<String>,
 }
 
 /// One change of a release.

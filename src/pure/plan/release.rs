@@ -1,13 +1,12 @@
 //! Decides when a release has succeeded or failed, and whether a failure rolls its stack back.
 
+use std::collections::BTreeSet;
+
 use swarmr_spec::{FailureAction, Nanos, ServiceSpec, Timestamp};
-use swarmr_state::State;
 use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
 use swarmr_state::judge::convergence::{Convergence, Phase, blocking_service, held_service};
-use swarmr_state::judge::one_shots::shared_volumes;
-use swarmr_state::objects::release::ReleaseStatus;
 use swarmr_state::objects::release_progress::{ActiveRelease, ReleaseFailure, ReleaseFailureKind};
-use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Feature, Service, State};
 
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile;
@@ -17,8 +16,6 @@ use crate::reconcile;
 const STARTUP_GRACE: Nanos = Nanos::from_secs(45);
 /// How long a rollback keeps the services that the release has created, so that their logs can be read.
 const LOG_GRACE: Nanos = Nanos::from_secs(2);
-/// How long the successor of a task that has crashed must run to count as working.
-const RECOVERY: Nanos = Nanos::from_secs(60);
 
 /// Returns the step that ends a deployment or its rollback, or `None` while it goes on.
 pub fn finish_release(
@@ -59,7 +56,26 @@ impl Evaluation<'_> {
             && self.now < progress.since + LOG_GRACE;
         let has_converged = self.services.iter().all(Convergence::is_converged)
             && self.changed().all(|it| self.is_reconciled(it));
-        (has_converged && !keeps_logs).then_some(ReleaseVerdict::Converged)
+        if !has_converged || keeps_logs {
+            return None;
+        }
+        if self.active.is_rolling_back() || !self.state.supports(Feature::ServiceKinds) {
+            return Some(ReleaseVerdict::Converged);
+        }
+        let mut completed = BTreeSet::new();
+        let mut absent = Vec::new();
+        for it in &self.services {
+            let service = it.service;
+            if !it.detail.is_empty() {
+                absent.push(format!("optional {}", it.message()));
+            } else if has_done_its_work(self.state, service) {
+                completed.insert(service.id);
+            } else if self.state.has_completed(service) && service.spec.schedule().is_none() {
+                absent.push(format!("service {} has exited with 0", service.name()));
+            }
+        }
+        let message = absent.join("; ");
+        Some(ReleaseVerdict::Succeeded { completed, message })
     }
 
     /// The tasks of a service say little until the planner has reacted to its latest change.
@@ -181,14 +197,16 @@ impl Evaluation<'_> {
         &self,
         it: &Convergence<'_>,
         kind: ReleaseFailureKind,
-        mut message: String,
+        message: String,
         stops_task: bool,
     ) -> ReleaseVerdict {
         let is_forced = self.active.progress.always_rolls_back && !self.is_unrelated(it);
         let rolls_back = is_forced || self.rolls_back_by_default(it);
-        if rolls_back && !self.active.is_rolling_back() {
-            message.extend(self.newer_files_note());
-        }
+        let saved = self.active.progress.undo.services.values().flatten();
+        let skipped = saved
+            .map(|it| &it.target.spec)
+            .filter(|spec| self.state.is_skipped_by_rollback(spec))
+            .map(|spec| spec.name.clone());
         ReleaseVerdict::Failed {
             failure: ReleaseFailure {
                 kind,
@@ -198,51 +216,15 @@ impl Evaluation<'_> {
             message,
             rolls_back,
             stops_task,
+            skipped: (self.state.supports(Feature::ServiceKinds)).then(|| skipped.collect()),
         }
-    }
-
-    /// Names a volume that the rollback leaves as a migration of this release has written it.
-    fn newer_files_note(&self) -> Option<String> {
-        let progress = self.active.progress;
-        let specs = self.services.iter().map(|it| &*it.service.spec);
-        self.changed().find_map(|Convergence { service, .. }| {
-            let mut tasks = self.state.tasks_of(service.id);
-            let has_run = tasks.any(|task| {
-                task.meta.created_at >= progress.since && task.status.state >= TaskState::Running
-            });
-            let earlier = &progress.undo.services.get(service.name())?.as_ref()?.target.spec;
-            if !has_run || !self.state.is_skipped_by_rollback(service, earlier) {
-                return None;
-            }
-            let volume = &shared_volumes(&service.spec, specs.clone()).next()?.source;
-            Some(format!(
-                "; volume {volume} keeps what service {} wrote to it: if those are generated files, run \
-                 `swarmr stack rollback --run-migrations {}`",
-                service.name(),
-                self.active.stack
-            ))
-        })
     }
 
     /// Returns whether the release's own changes work, and the failing service was broken before it began.
     /// A rollback would repair nothing, and no change could be shipped until that service works again.
     fn is_unrelated(&self, failed: &Convergence<'_>) -> bool {
-        let since = self.active.progress.since;
-        let tasks = self.state.tasks_of(failed.service.id);
-        let last_before = tasks
-            .filter(|task| failed.task.is_some_and(|it| it.slot == task.slot))
-            .filter(|task| task.meta.created_at < since)
-            .max_by_key(|task| task.meta.created_at);
-        let was_broken = last_before.is_some_and(|task| {
-            let needed = if task.restarts.streak > 0 {
-                RECOVERY
-            } else {
-                Nanos::ZERO
-            };
-            let had_failed = task.has_failed() && task.status.applied_at < since;
-            had_failed || task.running_since.is_none_or(|at| at + needed > since)
-        });
-        was_broken && self.do_changes_work()
+        let broken = &self.active.progress.baseline.broken;
+        broken.contains(&failed.service.id) && self.do_changes_work()
     }
 
     fn do_changes_work(&self) -> bool {
@@ -269,12 +251,10 @@ impl Evaluation<'_> {
             return true;
         }
         let action = |it: &Convergence<'_>| explicit_failure_action(&it.service.spec);
-        if !self.state.runs_once(failed.service) {
+        if !self.state.is_job(failed.service) {
             return action(failed).is_none_or(|it| it == FailureAction::Rollback);
         }
-        let others = self
-            .changed()
-            .filter(|it| !self.state.runs_once(it.service));
+        let others = self.changed().filter(|it| !self.state.is_job(it.service));
         let actions: Vec<FailureAction> = others.filter_map(action).collect();
         actions.is_empty() || actions.contains(&FailureAction::Rollback)
     }
@@ -282,13 +262,9 @@ impl Evaluation<'_> {
     /// Returns whether the stack has worked before.
     fn has_fallback(&self) -> bool {
         let history = self.state.stack_history(self.active.stack).into_iter();
-        let has_succeeded = history.flat_map(|it| &it.releases).any(|release| {
-            release.was_rolled_back
-                || release
-                    .outcome
-                    .as_ref()
-                    .is_some_and(|it| it.status == ReleaseStatus::Succeeded)
-        });
+        let has_succeeded = history
+            .flat_map(|it| &it.releases)
+            .any(|release| release.was_rolled_back || release.has_succeeded());
         let has_older_services = self.state.stack_services(self.active.stack).any(|service| {
             !matches!(
                 self.active.progress.undo.services.get(service.name()),
@@ -312,6 +288,19 @@ impl Evaluation<'_> {
     fn changed(&self) -> impl Iterator<Item = &Convergence<'_>> {
         self.services.iter().filter(|it| self.is_changed(it))
     }
+}
+
+/// Distinguishes a stack's service that is meant to stay finished from a server that has stopped.
+pub(crate) fn has_done_its_work(state: &State, service: &Service) -> bool {
+    let Some(stack) = service.spec.stack() else {
+        return false;
+    };
+    let may_finish = state.active_release(stack).is_some_and(|it| {
+        service.spec_version >= it.progress.index && it.progress.may_finish(service)
+    });
+    service.spec.schedule().is_none()
+        && state.has_completed(service)
+        && (service.is_skipped() || may_finish || !state.must_run(service))
 }
 
 fn explicit_failure_action(spec: &ServiceSpec) -> Option<FailureAction> {

@@ -391,14 +391,14 @@ def attachments(name: str, keys: Json, defined: Json) -> list[Json]:
 def dependencies(keys: Json, enabled: set[str]) -> list[Json]:
     result = []
     for name, dependency in keys.get("depends_on", {}).items():
-        dependency.pop("required", None)
-        if "links" in keys or f"service:{name}" in keys.values():
-            # Compose derives this dependency from another key, which the warning names.
-            dependency.pop("restart", None)
+        optional = {} if dependency.pop("required", True) else {"Optional": True}
+        # Compose also derives a dependency with `restart` from other keys, which the warning names.
+        is_derived = "links" in keys or f"service:{name}" in keys.values()
+        restart = {"Restart": True} if dependency.pop("restart", False) and not is_derived else {}
         condition = dependency.pop("condition").split("_")[1]
         if name in enabled:
-            gates_updates = {} if condition == "started" else {"OnUpdate": True}
-            result.append({"Service": f"{STACK}_{name}", "Condition": condition, **gates_updates})
+            gates_updates = {"OnUpdate": True} if restart or condition != "started" else {}
+            result.append({"Service": f"{STACK}_{name}", "Condition": condition, **gates_updates, **optional, **restart})
     return result
 
 

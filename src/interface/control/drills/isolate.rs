@@ -141,7 +141,7 @@ impl Isolation {
             Some(Dependency {
                 service: self.service_name(&it.service)?,
                 condition: Condition::Healthy,
-                on_update: false,
+                ..Dependency::default()
             })
         });
         Extension {

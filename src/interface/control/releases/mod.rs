@@ -2,13 +2,14 @@
 //! operations together with their description. It writes nothing.
 
 mod files;
-mod migrations;
+mod kinds;
 mod network_moves;
 mod networks;
 mod protection;
 mod prune;
 mod quota;
 mod rotation;
+mod runs;
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,12 +26,12 @@ use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Labels, STACK_LABEL};
-use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, ServiceSpec, Timestamp};
+use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, ServiceId, ServiceSpec, Timestamp};
 use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::files::payload_digest;
 use swarmr_state::objects::release::{Release, ReleaseOrigin};
 use swarmr_state::objects::release_progress::StackObject;
-use swarmr_state::{Op, RegistryAuth, State};
+use swarmr_state::{Feature, Op, RegistryAuth, State};
 
 pub use self::files::FileEntry;
 use crate::references::resolve_selector_network;
@@ -82,7 +83,10 @@ pub struct Planner<'a> {
     new_networks: BTreeMap<String, NetworkId>,
     /// Whether services whose specs stay are tried again if they have failed.
     retries: bool,
-    skips_migrations: bool,
+    /// The release that a rollback returns to.
+    target: Option<&'a Release>,
+    /// The services that get their specs without running.
+    skipped: BTreeSet<ServiceId>,
     /// The services of inactive profiles, which stay as they are.
     disabled: BTreeSet<String>,
     preview: ReleasePlan,
@@ -116,7 +120,8 @@ impl<'a> Planner<'a> {
                 .collect(),
             new_networks: BTreeMap::new(),
             retries: true,
-            skips_migrations: false,
+            target: None,
+            skipped: BTreeSet::new(),
             disabled: BTreeSet::new(),
             preview: ReleasePlan::default(),
             effects: Vec::new(),
@@ -130,6 +135,7 @@ impl<'a> Planner<'a> {
         let mut specs = desired.specs;
         self.check_names(&specs)?;
         self.disabled = desired.disabled_services;
+        self.declare_kinds(&mut specs.services);
         self.check_renames(&specs.services)?;
         self.plan_networks(desired.networks)?;
         let secrets = self.plan_files(desired.secrets, &specs.services)?;
@@ -156,8 +162,8 @@ impl<'a> Planner<'a> {
         Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(desired.source))))
     }
 
-    pub fn rollback(mut self, target: &Release) -> Result<Planned, RequestError> {
-        self.skips_migrations = !self.options.run_migrations && self.has_outdated_migration(target);
+    pub fn rollback(mut self, target: &'a Release) -> Result<Planned, RequestError> {
+        self.target = Some(target);
         self.preview.rollback_to = Some(target.number);
         self.plan_restore(target)?;
         self.note_rotated_secrets(target);
@@ -321,6 +327,12 @@ impl<'a> Planner<'a> {
         });
         let described = serde_json::to_vec(&(&self.preview.changes, self.preview.rollback_to));
         self.preview.digest = payload_digest(&described.unwrap_or_default()).hex();
+        let baseline = self.baseline();
+        let skips_migrations =
+            !self.skipped.is_empty() && !self.state.supports(Feature::ServiceKinds);
+        if skips_migrations {
+            self.skipped.clear();
+        }
         Planned {
             preview: self.preview,
             commit: ReleaseCommit {
@@ -330,7 +342,9 @@ impl<'a> Planner<'a> {
                 seen: self.state.index(),
                 effects: self.effects,
                 removals: self.removals,
-                skips_migrations: self.skips_migrations,
+                skips_migrations,
+                skipped: self.skipped,
+                baseline,
                 always_rolls_back: self.options.always_roll_back,
                 timeout: self.options.timeout,
                 is_rotation: false,

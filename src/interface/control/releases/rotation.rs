@@ -29,7 +29,7 @@ impl Planner<'_> {
         ));
         let mut users = Vec::new();
         for service in state.services() {
-            // A job runs again only if a service waits for it, as for a migration.
+            // Such a job keeps the version that it ran with.
             let is_plain_job = service.job.is_some()
                 && service.spec.schedule().is_none()
                 && state.dependents_of(service.name()).next().is_none();
@@ -37,9 +37,13 @@ impl Planner<'_> {
                 && !service.spec.is_workload()
                 && let Some(spec) = with_version(&service.spec, S::FILE_KIND, name, id.into())
             {
-                self.warn_of_rotation(service);
                 self.effects.push(update(service, spec, None));
-                users.push(service.name());
+                if state.is_done(service) {
+                    self.skipped.insert(service.id);
+                } else {
+                    self.warn_of_rotation(service);
+                    users.push(service.name());
+                }
             }
         }
         if !users.is_empty() {
@@ -82,16 +86,12 @@ impl Planner<'_> {
     }
 
     fn warn_of_rotation(&mut self, service: &Service) {
-        let warning = if service.stopped || service.spec.replicas() == Some(0) {
-            "has no tasks, so it tries the new value only when it starts"
-        } else if service.is_skipped() {
-            "was skipped by a rollback, and runs now to try the new value"
-        } else {
-            return;
-        };
-        self.preview
-            .warnings
-            .push(format!("service {} {warning}", service.name()));
+        if service.stopped || service.spec.replicas() == Some(0) {
+            self.preview.warnings.push(format!(
+                "service {} has no tasks, so it tries the new value only when it starts",
+                service.name()
+            ));
+        }
     }
 }
 

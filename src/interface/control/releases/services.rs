@@ -1,4 +1,4 @@
-//! The services of a release: those that it creates, updates or tries again.
+//! The services of a release: those that it creates or updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,14 +6,12 @@ use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::compare::{comparable, summarize_changes};
 use swarmr_compose::order::{dependencies_first, volume_owners_first};
 use swarmr_compose::same;
-use swarmr_spec::{RequestId, ServiceId, ServiceSpec, validate};
-use swarmr_state::command::{ServiceAction, ServiceChange};
-use swarmr_state::judge::convergence::Phase;
-use swarmr_state::judge::one_shots::generates_files;
-use swarmr_state::objects::migration::{can_complete, runs_once};
-use swarmr_state::{Op, RegistryAuth, Service};
+use swarmr_spec::{ServiceId, ServiceSpec, validate};
+use swarmr_state::command::ServiceChange;
+use swarmr_state::{Feature, Op, RegistryAuth, Service};
 
 use super::Planner;
+use super::runs::{Changes, Run, can_resume, force_update};
 use crate::references::reference_warnings;
 use crate::request::RequestError;
 use crate::{admission, volumes};
@@ -34,38 +32,51 @@ impl Planner<'_> {
         let mut ids: BTreeMap<&str, ServiceId> =
             specs.iter().map(|it| it.name.as_str()).zip(ids).collect();
         // In this order, reversing a dependency passes through no cycle.
+        let mut changes = Changes::new(specs);
         for spec in dependencies_first(specs) {
             let login = logins.get(&spec.name).cloned();
-            let is_one_shot = runs_once(spec, specs.iter()) || self.state.has_completed(spec);
-            let is_migration = is_one_shot && !generates_files(spec, specs.iter());
+            let run = self.run_of(spec, &changes);
+            let supported = self.at_cluster_level(spec);
             let stored = self
                 .state
                 .service_named(&spec.name)
                 .filter(|it| self.has_label(&it.spec.labels));
-            let starts_tasks = match stored {
-                Some(service) => self.update_service(service, spec, login, is_migration),
+            let (id, starts_tasks) = match stored {
+                Some(service) => (
+                    service.id,
+                    self.update_service(service, &supported, login, &run)?,
+                ),
                 None => {
                     let id = ids
                         .remove(spec.name.as_str())
                         .unwrap_or_else(|| ServiceId::from_bits(self.api.control.fresh_id()));
-                    self.create_service(id, spec, login).map(|()| true)
+                    self.create_service(id, &supported, login)?;
+                    (id, true)
                 }
-            }?;
-            if starts_tasks && !is_one_shot {
-                self.note_unawaited(spec);
-            } else if starts_tasks {
-                let what = if is_migration && self.skips_migrations {
-                    self.note_newer_volumes(spec, specs);
-                    "does not run in a rollback"
-                } else {
-                    "will run once"
-                };
-                self.preview
-                    .notes
-                    .push(format!("service {} {what}", spec.name));
+            };
+            changes.record(spec, starts_tasks && !run.is_skipped);
+            if starts_tasks {
+                self.note_run(id, spec, &run);
             }
         }
         Ok(())
+    }
+
+    /// Leaves out the settings of dependencies that older managers would drop.
+    fn at_cluster_level(&mut self, spec: &ServiceSpec) -> ServiceSpec {
+        let mut spec = spec.clone();
+        if !self.state.supports(Feature::ServiceKinds) {
+            for dependency in spec.swarmr.iter_mut().flat_map(|it| &mut it.depends_on) {
+                dependency.restart = false;
+                if std::mem::take(&mut dependency.optional) {
+                    self.preview.warnings.push(format!(
+                        "service {} requires service {} until the cluster's format level has risen",
+                        spec.name, dependency.service
+                    ));
+                }
+            }
+        }
+        spec
     }
 
     fn create_service(
@@ -86,7 +97,7 @@ impl Planner<'_> {
         service: &Service,
         spec: &ServiceSpec,
         login: Option<RegistryAuth>,
-        is_migration: bool,
+        run: &Run,
     ) -> Result<bool, RequestError> {
         let name = service.name();
         if service.stopped {
@@ -100,13 +111,13 @@ impl Planner<'_> {
             admission::namespaces::apply_defaults(&mut new, self.state)?;
         }
         if same(&old, &new) {
-            return Ok(self.retry_if_failed(service, is_migration));
+            return Ok(self.run_again(service, run));
         }
         // Without the field, an update keeps the stored extensions.
         new.swarmr.get_or_insert_default();
         let mut admitted = self.admit(service.id, &new, Some(service))?;
         if admitted == *service.spec {
-            return Ok(self.retry_if_failed(service, is_migration));
+            return Ok(self.run_again(service, run));
         }
         self.describe(
             PlannedAction::Update,
@@ -123,6 +134,15 @@ impl Planner<'_> {
             ));
         }
 
+        // A paused update resumes by itself.
+        if !service.is_redeployed_by(&admitted)
+            && !can_resume(service)
+            && let Some(reason) = self.reason_to_run(service, run)
+        {
+            force_update(&mut admitted);
+            self.preview.notes.push(format!("service {name}: {reason}"));
+        }
+
         // An order that admission has filled in is not the user's setting.
         let as_written = ServiceSpec {
             update_config: new.update_config,
@@ -131,7 +151,7 @@ impl Planner<'_> {
         if let Some(cause) = self
             .state
             .update_downtime(service, &as_written)
-            .filter(|_| !is_migration)
+            .filter(|_| !run.is_job)
         {
             self.preview.notes.push(format!(
                 "service {name} will be unavailable for a moment: it stops first because {cause}"
@@ -176,88 +196,6 @@ impl Planner<'_> {
             .warnings
             .extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
         Ok(spec)
-    }
-
-    /// Runs a failed job or migration again, or resumes an update that a failure has paused. Returns whether it did.
-    fn retry_if_failed(&mut self, service: &Service, is_migration: bool) -> bool {
-        let id = service.id;
-        let name = service.name();
-        let convergence = self.state.convergence(service, self.now);
-        let is_requested = service.is_skipped()
-            && !self.skips_migrations
-            && (self.options.run_migrations
-                || (is_migration && self.is_current_migration(&service.spec)));
-        if !self.retries || !(is_requested || matches!(convergence.phase, Phase::Failed(_))) {
-            // Tasks that another client has just started need no release to monitor them.
-            let has_started = convergence
-                .task
-                .is_some_and(|it| it.is_serving() && it.restarts.count == 0)
-                && convergence.phase == Phase::Progressing;
-            if !convergence.is_converged() && !has_started {
-                self.preview.unconverged.push(name.to_owned());
-            }
-            return false;
-        }
-        let is_paused = service
-            .rollout
-            .as_ref()
-            .is_some_and(|it| it.state.is_paused());
-        let mut spec = ServiceSpec::clone(&service.spec);
-        let (op, detail) = if is_migration && self.skips_migrations {
-            (update(service, spec, None), "its failure is cleared")
-        } else if service.job.is_some() {
-            let request = RequestId::from_bits(self.api.control.fresh_id());
-            (
-                Op::RunJob { id, request },
-                "its last run failed, so it runs again",
-            )
-        } else if is_paused && !can_complete(&spec) {
-            let steer = ServiceAction::Resume;
-            (
-                Op::SteerService { id, steer },
-                "its update has failed, so it is tried again",
-            )
-        } else {
-            spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
-            (
-                update(service, spec, None),
-                "it has failed, so it runs again",
-            )
-        };
-        let detail = if is_requested {
-            "it was skipped, so it runs now"
-        } else {
-            detail
-        };
-        self.describe(PlannedAction::Update, "service", name, detail);
-        self.effects.push(op);
-        true
-    }
-
-    pub(super) fn plan_running_migrations(&mut self) {
-        for service in self.state.stack_services(self.stack) {
-            let name = service.name();
-            let running = self.state.running_migrations(service);
-            if running.is_empty() {
-                continue;
-            }
-            if self.options.stop_migrations {
-                self.describe(
-                    PlannedAction::Update,
-                    "service",
-                    name,
-                    "its running migration is stopped",
-                );
-                self.effects
-                    .extend(running.iter().map(|task| Op::DeleteTask {
-                        task: task.id,
-                        respect_budget: false,
-                        force: false,
-                    }));
-            } else {
-                self.preview.notes.push(format!("the migration of service {name} is running, and finishes first; --stop-migrations stops it"));
-            }
-        }
     }
 }
 

@@ -49,8 +49,10 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         return;
     }
     describe_repetition(state, service, report);
-    describe_exited_worker(state, service, report);
     let failed = describe_final_failures(state, service, report);
+    if failed == 0 {
+        describe_stopped_server(state, service, report);
+    }
     let has_converged = running == desired || running + failed == desired;
     if !has_converged || is_rolling_out {
         let progress = rollout
@@ -91,17 +93,23 @@ fn describe_repetition(state: &State, service: &Service, report: &mut StatusRepo
     }
 }
 
-/// Warns about a stack's server or worker that has exited with 0, as many do when they lose their database.
-fn describe_exited_worker(state: &State, service: &Service, report: &mut StatusReport) {
-    if service.spec.stack().is_some()
-        && service::final_tasks(service, state).any(|task| !task.has_failed())
-        && state.is_long_running(service)
+/// Reports a stack's server that has exited with 0, as many do when they lose their database.
+fn describe_stopped_server(state: &State, service: &Service, report: &mut StatusReport) {
+    let name = service.name();
+    let stack = service.spec.stack();
+    // An unfinished release decides whether the exit was intended.
+    if stack.is_some_and(|it| state.active_release(it).is_none())
+        && let Some(task) = service::final_tasks(service, state).find(|task| !task.has_failed())
+        && state.must_run(service)
     {
-        report.warnings.push(format!(
-            "a task of {0} has exited with 0 and is not restarted: if it must keep running, run \
-             swarmr service restart {0}, and set restart to always",
-            service.name()
-        ));
+        report.problem(
+            TASKS_FAILED,
+            (name, Some(task.status.applied_at)),
+            format!("a task of {name} has exited with 0 and is not restarted"),
+            "deploy again to start it; set restart to always if it must keep running, or to \"no\" if \
+             it must run once"
+                .to_owned(),
+        );
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
-use swarmr_state::judge::one_shots::may_run_once;
 use swarmr_state::{Service, State};
 
 use crate::request::RequestError;
@@ -26,15 +25,9 @@ pub(super) fn is_stopping(state: &State, name: &str) -> bool {
 }
 
 /// Returns whether a restore leaves a finished service alone. A seeder would overwrite the restored data,
-/// and the client repeats a migration in its turn. A server that has failed may work with that data.
+/// and the client repeats a migration in its turn. A server that has stopped may work with that data.
 pub(super) fn stays_finished_after_restore(state: &State, service: &Service) -> bool {
-    let has_failed = || {
-        let tasks = state.newest_tasks(service.id);
-        tasks.values().any(|task| task.has_failed())
-    };
-    let may_be_one_shot = state.runs_once(service)
-        || (may_run_once(&service.spec) && !state.is_long_running(service));
-    state.has_finished(service) && (may_be_one_shot || !has_failed())
+    state.has_finished(service) && !state.must_run(service)
 }
 
 /// Returns the services that are not stopped, and that have a task on `node`'s copy of the volume or whose

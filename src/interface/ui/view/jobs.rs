@@ -35,7 +35,7 @@ fn row(ctx: &ViewContext, service: &Service) -> Markup {
                 @if service.job.is_none() { (tasks_state(ctx, service)) (trouble(ctx, service)) }
                 @else if runs.is_empty() { "none yet" }
                 @else { ul { @for run in runs.iter().take(RECENT_RUNS) { li { (run_line(ctx, service, run)) } } } }
-                @if service.is_skipped() { p.next { "Skipped by the rollback." } }
+                @if service.is_skipped() { p.next { "Skipped by a rollback or a rotation." } }
             }
             td {
                 div.buttons {

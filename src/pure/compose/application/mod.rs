@@ -7,12 +7,12 @@ mod credentials;
 mod defaults;
 mod env_files;
 mod environment;
+mod life_cycle;
 mod mounts;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::container::Healthcheck;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 
 pub use self::credentials::is_credential_name;
@@ -37,8 +37,6 @@ pub struct Application {
     pub inspect: fn(&str, &str) -> LocalPath,
     /// The stack's present services.
     pub deployed: Vec<ServiceSpec>,
-    /// The health checks that they have from their images, by service name.
-    pub image_checks: BTreeMap<String, Healthcheck>,
     pub environment: Option<Environment>,
 }
 
@@ -104,7 +102,7 @@ impl Application {
             }
             env_files::require_present(&mut project.tree, file_set);
             self.pin_shared_volumes(&mut project.tree, request, findings);
-            defaults::monitor_workers(&mut project.tree, &request.name, &self.image_checks);
+            self.set_life_cycle(&mut project.tree, request);
             let changes = difference(&written, &project.tree);
             if !changes.is_empty() && !source.files.is_empty() {
                 let file = ReleaseFile {

@@ -102,13 +102,15 @@ pub(super) fn restart_policy(
     Some(policy)
 }
 
-/// Applies Compose's default restart policy, `no`, to a service whose completion others wait for.
+/// Applies Compose's default restart policy, `no`, to a job.
 pub(super) fn run_once(spec: &mut ServiceSpec, service: &Fields<'_>) {
     if matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_)) {
         return;
     }
     let policy = spec.task_template.restart_policy.get_or_insert_default();
-    if *policy.condition.get_or_insert(RestartCondition::None) == RestartCondition::Any {
+    if *policy.condition.get_or_insert(RestartCondition::None) == RestartCondition::Any
+        && spec.declared_kind().is_none()
+    {
         service.warn("other services wait for it to complete, but its restart policy runs it again after every exit");
     }
 }

@@ -164,16 +164,14 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
     for (name, mut fields) in service.named("depends_on") {
         let condition = fields.word("condition", &conditions).unwrap_or_default();
         let required = fields.boolean("required").unwrap_or(true);
-        if fields.boolean("restart") == Some(true) {
-            let message =
-                "\"restart\" is ignored: a service keeps running while its dependency is updated";
-            scope.findings.warn(fields.place(), fields.at(), message);
-        }
+        let restart = fields.boolean("restart").unwrap_or(false);
         if scope.services.contains(&name) {
             all.push(Dependency {
                 service: scope.scoped(&name),
                 condition,
-                on_update: condition != Condition::Started,
+                on_update: restart || condition != Condition::Started,
+                optional: !required,
+                restart,
             });
         } else if scope.left_out.contains(&name) && required {
             fields.error("this service is disabled by its profiles: add --profile, or set \"required: false\"");

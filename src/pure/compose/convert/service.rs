@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::extension::ContainerRole;
+use swarmr_spec::extension::{ContainerRole, ServiceKind};
 use swarmr_spec::service::{EndpointMode, EndpointSpec, Labels, LogDriver, TaskSpec};
 use swarmr_spec::validate::{Problem, validate, warnings};
 use swarmr_spec::{ContainerSpec, ServiceSpec};
@@ -98,7 +98,7 @@ pub(super) fn service<'a>(
     let task_name = scope.scoped(owner.map_or(name, String::as_str));
     let role = pod::apply(scope, &mut spec, &task_name, &mut fields, own_keys);
     routes::resolve_secrets(scope, &mut spec);
-    if scope.run_once.contains(name) {
+    if scope.run_once.contains(name) || spec.declared_kind() == Some(ServiceKind::Job) {
         deploy::run_once(&mut spec, &fields);
     }
     apply_autoscale_labels(&mut spec, &deploy);

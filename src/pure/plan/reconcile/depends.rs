@@ -14,6 +14,7 @@ use swarmr_state::{Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::rollout::probation;
+use crate::release::has_done_its_work;
 
 /// Outside of a release, services are written one after the other, so a dependency's update can begin, and
 /// even fail, this long before that of its dependant.
@@ -42,16 +43,15 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Opt
         .or_else(|| absent_for_rerun(reconciler))
 }
 
-/// A migration waits for the updates of its dependencies, whatever their conditions are. It would
-/// otherwise lose its database halfway.
+/// A migration waits for the updates of its dependencies and of theirs, whatever their conditions are. It
+/// would otherwise lose its database halfway.
 fn update_before_migration(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> {
     if !is_migration_of_release(reconciler) {
         return None;
     }
-    let dependencies = &reconciler.service.spec.swarmr.as_ref()?.depends_on;
-    dependencies
-        .iter()
-        .filter_map(|dependency| unmet_dependency(reconciler.state, dependency, true))
+    all_dependencies(reconciler.state, reconciler.service, |_| true)
+        .into_iter()
+        .filter_map(|(dependency, _)| unmet_dependency(reconciler.state, dependency, true))
         .find(|it| it.standing == DependencyState::Updating)
 }
 
@@ -81,28 +81,34 @@ pub(crate) fn unfinished_migration(reconciler: &ServiceReconciler<'_>) -> Option
 /// Returns the migrations that a service awaits, directly or through other services. One in between that
 /// a release leaves unchanged meets its condition all along.
 fn awaited_migrations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
-    let mut migrations = Vec::new();
+    all_dependencies(state, service, |it| it.on_update)
+        .into_iter()
+        .filter(|(it, awaited)| it.condition == Condition::Completed && state.is_migration(awaited))
+        .map(|(dependency, _)| dependency)
+        .collect()
+}
+
+/// Returns the dependencies that can be reached through those that `follows` accepts, with their services.
+fn all_dependencies<'a>(
+    state: &'a State,
+    service: &'a Service,
+    follows: fn(&Dependency) -> bool,
+) -> Vec<(&'a Dependency, &'a Service)> {
+    let mut all = Vec::new();
     let mut seen = BTreeSet::new();
     let mut pending = vec![service];
     while let Some(next) = pending.pop() {
-        let dependencies = next
-            .spec
-            .swarmr
-            .iter()
-            .flat_map(|extension| &extension.depends_on);
-        for dependency in dependencies.filter(|dependency| dependency.on_update) {
+        for dependency in next.spec.depends_on().iter().filter(|it| follows(it)) {
             let Some(awaited) = state.find_service_named(&dependency.service) else {
                 continue;
             };
-            if dependency.condition == Condition::Completed && state.is_migration(awaited) {
-                migrations.push(dependency);
-            }
+            all.push((dependency, awaited));
             if seen.insert(awaited.id) {
                 pending.push(awaited);
             }
         }
     }
-    migrations
+    all
 }
 
 /// A migration that is repeated after a restore waits for its database, even if that is scaled to 0.
@@ -172,7 +178,8 @@ pub(crate) fn failure(
         SAME_RELEASE_WITHIN
     };
     let direct = dependencies.iter().filter(|it| it.on_update);
-    for dependency in direct.chain(awaited_migrations(state, reconciler.service)) {
+    let all = direct.chain(awaited_migrations(state, reconciler.service));
+    for dependency in all.filter(|it| !it.optional) {
         let service = state.find_service_named(&dependency.service);
         if service.is_some_and(|it| has_failed(state, it, dependency.condition, since, margin)) {
             return Some(format!("because service {} has failed", dependency.service));
@@ -251,12 +258,15 @@ fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) ->
     };
     let Some(service) = state.find_service_named(&dependency.service) else {
         // A missing dependency does not block the update of a service that is already running.
-        return if for_update {
+        return if for_update || dependency.optional {
             None
         } else {
             unmet(DependencyState::Missing)
         };
     };
+    if dependency.optional && is_unavailable(state, service) {
+        return None;
+    }
     if service.is_skipped() {
         let is_running = !state.running_migrations(service).is_empty();
         return unmet(DependencyState::Tasks {
@@ -276,10 +286,29 @@ fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) ->
     if is_updating {
         return unmet(DependencyState::Updating);
     }
+    // A set-up service with a health check may be healthy only until it exits.
+    if dependency.condition == Condition::Healthy && has_done_its_work(state, service) {
+        return None;
+    }
     match progress(state, service, dependency.condition) {
         (reached, wanted) if reached >= wanted => None,
         (reached, wanted) => unmet(DependencyState::Tasks { reached, wanted }),
     }
+}
+
+/// Returns whether a service is stopped, or its latest attempt has failed.
+fn is_unavailable(state: &State, service: &Service) -> bool {
+    let is_retried = service
+        .rollout
+        .as_ref()
+        .is_some_and(|it| it.state.is_active());
+    let has_failed = |task: &Task| task.has_failed() || task.restarts.streak > 0;
+    let has_failed = match &service.job {
+        Some(job) => (job.run(job.iteration).and_then(|run| run.end.as_ref()))
+            .is_some_and(|end| end.outcome == Outcome::Failed),
+        None => !is_retried && last_tasks(state, service).any(has_failed),
+    };
+    service.stopped || has_failed
 }
 
 /// Returns how many slots of a service meet the condition, and how many must.

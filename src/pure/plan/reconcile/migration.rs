@@ -67,9 +67,7 @@ fn awaits_skip(reconciler: &ServiceReconciler<'_>) -> bool {
         && changing_release(reconciler).is_some_and(|active| {
             !active.is_rolling_back() && service.spec_written > active.progress.index
         })
-        && reconciler
-            .state
-            .is_skipped_by_rollback(service, &service.spec)
+        && reconciler.state.is_skipped_by_rollback(&service.spec)
 }
 
 fn is_outdated(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {

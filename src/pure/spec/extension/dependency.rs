@@ -6,6 +6,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ServiceSpec;
 use crate::nullable::is_default;
 use crate::parse::ParseError;
 
@@ -20,6 +21,18 @@ pub struct Dependency {
     /// wait.
     #[serde(skip_serializing_if = "is_default")]
     pub on_update: bool,
+    /// Whether the wait ends if the other service fails or does not exist.
+    #[serde(skip_serializing_if = "is_default")]
+    pub optional: bool,
+    /// Whether a release that replaces the other service's tasks also replaces those of this one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restart: bool,
+}
+
+impl ServiceSpec {
+    pub fn depends_on(&self) -> &[Dependency] {
+        self.swarmr.as_ref().map_or(&[], |it| &it.depends_on)
+    }
 }
 
 /// The state that the other service must reach.
@@ -76,6 +89,7 @@ impl FromStr for Dependency {
             service: service.to_owned(),
             condition,
             on_update,
+            ..Self::default()
         })
     }
 }
@@ -92,6 +106,7 @@ mod tests {
                 service: service.to_owned(),
                 condition,
                 on_update,
+                ..Dependency::default()
             })
         };
         assert_eq!(read("db"), expected("db", Condition::Started, false));

@@ -8,6 +8,7 @@ mod connections;
 pub mod dependency;
 mod host;
 pub mod init;
+mod life_cycle;
 mod one_off;
 mod ordered;
 mod pod;
@@ -42,6 +43,7 @@ pub use autoscale::{
 pub use budget::DisruptionBudget;
 pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};
+pub use life_cycle::{OnRollback, ServiceKind};
 pub use one_off::OneOff;
 pub use ordered::{Ordered, SlotVolume};
 pub use pod::{
@@ -97,6 +99,13 @@ pub struct Extension {
     /// Services that must reach a given state before this service's tasks start.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub depends_on: Vec<Dependency>,
+    /// Whether a release waits for the service to exit with 0. That always holds for one that has a job
+    /// mode, or whose completion others await.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<ServiceKind>,
+    /// Whether a rollback runs the job. By default it does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_rollback: Option<OnRollback>,
     /// Containers that run in sequence before each task's main container.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub init_containers: Vec<InitContainer>,

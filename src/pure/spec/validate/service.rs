@@ -10,7 +10,7 @@ use super::pod::check_pod;
 use super::protection::check_protection;
 use super::rollout::check_rollout;
 use super::routes::check_routes;
-use super::start::{check_dependencies, check_init_containers};
+use super::start::{check_dependencies, check_init_containers, check_kind};
 use super::workload::{check_owned_name, check_workload};
 use super::{Findings, MAX_LABEL_LENGTH, MAX_REPLICAS, Problem, is_name_char};
 use crate::constraint::{Constraint, ParseConstraintError, is_set_based};
@@ -57,6 +57,7 @@ fn check(spec: &ServiceSpec) -> Findings {
     if let Some(extension) = &spec.swarmr {
         check_extension(spec, extension, &mut findings);
         check_dependencies(&spec.name, extension, &mut findings);
+        check_kind(spec, &mut findings);
         check_init_containers(extension, &mut findings);
         check_pod(spec, extension, &mut findings);
         check_rollout(spec, extension, &mut findings);

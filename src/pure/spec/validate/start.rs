@@ -1,10 +1,24 @@
-//! Validates start dependencies and init containers.
+//! Validates a service's kind, its start dependencies and its init containers.
 
 use std::collections::BTreeSet;
 
 use super::{Findings, is_name_char};
-use crate::extension::Extension;
-use crate::image;
+use crate::extension::{Extension, ServiceKind};
+use crate::policy::RestartCondition;
+use crate::{ServiceSpec, image};
+
+pub(super) fn check_kind(spec: &ServiceSpec, findings: &mut Findings) {
+    let policy = spec.task_template.restart_policy.as_ref();
+    let always_restarts = policy.is_none_or(|it| it.condition() == RestartCondition::Any);
+    if spec.declared_kind() == Some(ServiceKind::Job) && always_restarts && !spec.mode.is_job() {
+        findings.add(
+            "Swarmr.Kind".to_owned(),
+            "\"job\"".to_owned(),
+            "its restart policy would run it again after every exit",
+            "set the restart condition to none or on-failure",
+        );
+    }
+}
 
 pub(super) fn check_dependencies(name: &str, extension: &Extension, findings: &mut Findings) {
     let mut seen = BTreeSet::new();

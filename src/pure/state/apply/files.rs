@@ -323,9 +323,11 @@ impl State {
             for container in spec.container_specs_mut() {
                 container.redirect_files(from, to);
             }
-            let was_skipped = self.require_service(id)?.is_skipped();
+            let service = self.require_service(id)?;
+            let stays_finished = service.is_skipped()
+                || (self.supports(Feature::ServiceKinds) && self.is_done(service));
             self.update_service(index, at, id, version, spec)?;
-            if was_skipped {
+            if stays_finished {
                 self.skip_migration(index, at, id);
             }
         }

@@ -45,6 +45,9 @@ impl State {
                 self.confirm_binding(index, at, &name);
             }
         }
+        if enables(Feature::ServiceKinds) {
+            self.migrate_releases();
+        }
         if enables(Feature::Routes) {
             self.activate_routes(index, at);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarmr_spec::Role;
 
-use crate::command::{Change, Op, ServiceAction};
+use crate::command::{Change, Op, ReleaseStep, ReleaseVerdict, ServiceAction};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::Rejected;
@@ -155,6 +155,16 @@ impl Op {
             Self::Plan(changes) => changes.iter().map(Change::needs).fold(oldest, Ord::max),
             Self::SteerService { steer, .. } => steer.needs(),
             Self::NoteRewind { .. } => Feature::Rewinds.level(),
+            Self::CreateService { .. } | Self::UpdateService { .. } => {
+                let written = self.written_service();
+                let mut dependencies = written.iter().flat_map(|(_, spec)| spec.depends_on());
+                if dependencies.any(|it| it.optional || it.restart) {
+                    Feature::ServiceKinds.level()
+                } else {
+                    oldest
+                }
+            }
+            Self::AdvanceRelease(step) => step.needs(),
             Self::UpdateCluster { .. }
             | Self::AddNode(_)
             | Self::UpdateNode { .. }
@@ -162,8 +172,6 @@ impl Op {
             | Self::ObserveNodes(_)
             | Self::NodeFenced { .. }
             | Self::SetMember { .. }
-            | Self::CreateService { .. }
-            | Self::UpdateService { .. }
             | Self::RemoveService { .. }
             | Self::RunJob { .. }
             | Self::CreateNetwork { .. }
@@ -221,8 +229,25 @@ impl Op {
             | Self::ChangeProtection(_)
             | Self::ChangeRelease(_)
             | Self::NoteBuild { .. }
-            | Self::NoteUpgrade { .. }
-            | Self::AdvanceRelease(_) => oldest,
+            | Self::NoteUpgrade { .. } => oldest,
+        }
+    }
+}
+
+impl ReleaseStep {
+    fn needs(&self) -> ClusterVersion {
+        let oldest = ClusterVersion::OLDEST_LIVE;
+        match self {
+            Self::Commit(commit) if commit.skipped.is_empty() => {
+                commit.effects.iter().map(Op::needs).fold(oldest, Ord::max)
+            }
+            Self::Stage { .. }
+            | Self::CommitStaged { .. }
+            | Self::Finish {
+                verdict: ReleaseVerdict::Converged | ReleaseVerdict::Failed { skipped: None, .. },
+                ..
+            } => oldest,
+            Self::Commit(_) | Self::Finish { .. } => Feature::ServiceKinds.level(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarmr_spec::extension::OnRollback;
 use swarmr_spec::{Nanos, ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, check_version, jobs};
@@ -91,10 +92,12 @@ impl State {
         let to = service
             .rollback_target()
             .ok_or_else(|| no_previous(service))?;
-        let is_migration = self.is_migration(service);
+        let is_skipped = self.is_migration(service)
+            && !(self.supports(Feature::ServiceKinds)
+                && service.spec.on_rollback() == Some(OnRollback::Run));
         let reply = self.roll_back_automatically(index, at, id, to, message)?;
         // An old migration tool may refuse a newer schema.
-        if is_migration {
+        if is_skipped {
             self.skip_migration(index, at, id);
         }
         Ok(reply)

@@ -1,12 +1,15 @@
 //! The steps of a release that the cluster carries out, from format level 5.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec};
 
 use super::{Op, ServiceChange};
 use crate::objects::release::ReleaseOrigin;
-use crate::objects::release_progress::{ReleaseFailure, StackObject};
+use crate::objects::release_progress::{Baseline, ReleaseFailure, StackObject};
 
 /// The content of [`Op::AdvanceRelease`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,8 +48,13 @@ pub struct ReleaseCommit {
     pub effects: Vec<Op>,
     /// What is removed once the release has succeeded.
     pub removals: Vec<StackObject>,
-    /// Whether migrations get their specs without running.
+    /// Whether the migrations that format level 5 recognizes get their specs without running.
     pub skips_migrations: bool,
+    /// The services that get their specs without running. From format level 6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skipped: BTreeSet<ServiceId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub baseline: Baseline,
     /// Whether any failure rolls the release back, whatever its services' policies are.
     pub always_rolls_back: bool,
     pub timeout: Option<Nanos>,
@@ -58,6 +66,7 @@ pub struct ReleaseCommit {
 /// The result of a deployment, or of its rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReleaseVerdict {
+    /// The end of a rollback. At format level 5, also that of a deployment.
     Converged,
     Failed {
         failure: ReleaseFailure,
@@ -65,6 +74,15 @@ pub enum ReleaseVerdict {
         rolls_back: bool,
         /// Whether the failure's task is stopped, because it is a migration past its deadline.
         stops_task: bool,
+        /// The names of the services that the rollback does not run. From format level 6.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        skipped: Option<BTreeSet<String>>,
+    },
+    Succeeded {
+        /// The services that have exited with 0, and were meant to.
+        completed: BTreeSet<ServiceId>,
+        /// Names the services that do not run although the release has succeeded.
+        message: String,
     },
 }
 

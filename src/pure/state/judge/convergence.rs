@@ -6,18 +6,17 @@
 //! |---|---|---|
 //! | An unfinished rollout | Decides the phase | Is ignored, because it may be that of an earlier command |
 //! | The slots | Are inferred from the tasks | Are those in which the planner expects a task |
-//! | An exit with 0 that is not restarted | Fails a server | Is a success |
+//! | An exit with 0 that is not restarted | Fails a server with a port or route | Is a success |
 //! | A worker between two runs | Has converged | Is starting |
 //! | A task is monitored | From its start, and for longer after crashes | From when it was last found ready |
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, Timestamp};
+use swarmr_spec::{Mode, Nanos, ServiceSpec, Timestamp};
 
-use super::one_shots::{LONGEST_ONE_SHOT, has_health_check, may_run_once};
 use crate::State;
 use crate::objects::job::{Job, Outcome};
-use crate::objects::migration::{can_complete, never_restarts};
+use crate::objects::migration::{can_complete, is_awaited, never_restarts};
 use crate::objects::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
 use crate::objects::service::{Hold, Rollout, Service};
 use crate::objects::task::{DesiredState, Slot, Task, TaskState, Waiting};
@@ -26,12 +25,6 @@ use crate::objects::task::{DesiredState, Slot, Task, TaskState, Waiting};
 const CRASH_LOOP_EXITS: u64 = 3;
 /// The longest run that counts as a crash during startup.
 const LONGEST_STARTUP: Nanos = Nanos::from_secs(60);
-/// The longest run after which an exit with 0 means that the program has put itself into the background.
-const LONGEST_DETACH: Nanos = Nanos::from_secs(5);
-/// How much longer than its predecessor a task may take to start on top of an updated dependency.
-const RECOVERY_GRACE: Nanos = Nanos::from_secs(45);
-/// How long a release waits to see whether a new service that is never restarted exits.
-const FIRST_ONE_SHOT_WAIT: Nanos = Nanos::from_secs(60);
 /// How long the report of a task's exit may take to arrive.
 const REPORT_LATENCY: Nanos = Nanos(500_000_000);
 
@@ -78,7 +71,8 @@ pub struct Convergence<'a> {
     pub service: &'a Service,
     pub phase: Phase,
     pub detail: String,
-    /// The task that `detail` is about.
+    /// The task that `detail` is about. A service that has converged has them only if it is optional, and
+    /// has failed.
     pub task: Option<&'a Task>,
 }
 
@@ -128,39 +122,35 @@ impl State {
                 state: self,
                 service,
                 since: progress.since,
+                began: progress.index,
                 now,
                 command_slots: None,
             };
-            if service.spec_written > progress.index && service.was_rolled_back() {
+            let mut it = if service.spec_written > progress.index && service.was_rolled_back() {
                 assessor.failed_update(progress.since)
             } else {
                 assessor.assess()
+            };
+            if matches!(it.phase, Phase::Failed(_) | Phase::CrashLooping(_))
+                && !progress.baseline.running.contains(&service.id)
+                && self.is_optional(service)
+            {
+                it.phase = Phase::Converged(Timestamp::default());
             }
+            it
         };
         let mut all: Vec<Convergence<'_>> = services.map(|it| assess(&**it)).collect();
         all.sort_by_key(|it| it.service.name());
-        if !active.is_rolling_back() {
-            let updated = updated_dependencies(&all, active);
-            for it in &mut all {
-                let assessor = Assessor {
-                    state: self,
-                    service: it.service,
-                    since: progress.since,
-                    now,
-                    command_slots: None,
-                };
-                if let Some(failure) = assessor.broken_by_dependency(it, &updated) {
-                    *it = failure;
-                } else if progress.changed.contains(&it.service.id)
-                    && let Some(corrected) = assessor
-                        .exited_worker(it)
-                        .or_else(|| assessor.unfinished_one_shot(it))
-                {
-                    *it = corrected;
-                }
-            }
-        }
         all
+    }
+
+    /// Returns whether other services depend on this one, but none requires it.
+    fn is_optional(&self, service: &Service) -> bool {
+        let dependencies = self.dependents(service).flat_map(ServiceSpec::depends_on);
+        let mut own = dependencies
+            .filter(|it| it.service == service.name())
+            .peekable();
+        own.peek().is_some() && own.all(|it| it.optional)
     }
 
     pub fn convergence<'a>(&'a self, service: &'a Service, now: Timestamp) -> Convergence<'a> {
@@ -168,6 +158,7 @@ impl State {
             state: self,
             service,
             since: now,
+            began: u64::MAX,
             now,
             command_slots: None,
         }
@@ -186,6 +177,7 @@ impl State {
             state: self,
             service,
             since: now,
+            began: u64::MAX,
             now,
             command_slots: Some(slots),
         };
@@ -194,46 +186,13 @@ impl State {
             settled: assessor.settled(),
         }
     }
-
-    /// Returns whether a service is meant to exit with 0 and run again, as a queue worker does after a number
-    /// of jobs. A restart delay declares that. Without one, `exited` must have run for a while, and no other
-    /// service may depend on this one.
-    pub fn repeats(&self, service: &Service, exited: Option<&Task>) -> bool {
-        let spec = &service.spec;
-        let policy = spec.task_template.restart_policy.as_ref();
-        let has_worked = |task: &Task| {
-            task.status.state == TaskState::Complete
-                && task
-                    .running_since
-                    .is_some_and(|since| task.status.applied_at - since > LONGEST_DETACH)
-                && self.dependents_of(service.name()).next().is_none()
-        };
-        !can_complete(spec)
-            && !is_server(spec)
-            && (policy.is_some_and(|it| it.delay.is_some()) || exited.is_some_and(has_worked))
-    }
 }
 
-/// Returns since when the services run that the release has updated, and that are to be rolled back if
-/// they fail. That leaves out a database, which may be busy with its own upgrade.
-fn updated_dependencies<'a>(
-    services: &[Convergence<'a>],
-    active: ActiveRelease<'_>,
-) -> BTreeMap<&'a str, Timestamp> {
-    let updated = services.iter().filter(|it| {
-        active.progress.changed.contains(&it.service.id)
-            && it.service.spec.update_policy().failure_action == FailureAction::Rollback
-    });
-    updated
-        .filter_map(|it| match it.phase {
-            Phase::Converged(at) => Some((it.service.name(), at)),
-            _ => None,
-        })
-        .collect()
-}
-
-fn is_server(spec: &ServiceSpec) -> bool {
-    spec.has_routes() || !spec.ports().is_empty()
+/// Returns whether a server declares that it exits with 0 and runs again, as a queue worker does after a
+/// number of jobs.
+pub fn repeats(spec: &ServiceSpec) -> bool {
+    let policy = spec.task_template.restart_policy.as_ref();
+    !can_complete(spec) && !spec.has_clients() && policy.is_some_and(|it| it.delay.is_some())
 }
 
 /// Returns the service for which a user must act, if nothing else is left to do.
@@ -263,6 +222,8 @@ struct Assessor<'a> {
     service: &'a Service,
     /// The start of the release. Earlier crashes count only if they form a loop.
     since: Timestamp,
+    /// The log index of that start.
+    began: u64,
     now: Timestamp,
     /// Set if a command asks, and not a release.
     command_slots: Option<&'a BTreeSet<Slot>>,
@@ -395,13 +356,20 @@ impl<'a> Assessor<'a> {
     /// Returns why a task has ended, and how to declare an exit with 0 as intended.
     fn explain_exit(&self, task: &Task) -> String {
         let reason = exit_reason(task);
-        if task.status.state != TaskState::Complete || is_server(&self.service.spec) {
-            return reason;
+        let spec = &self.service.spec;
+        if task.status.state != TaskState::Complete || spec.has_clients() {
+            reason
+        } else if can_complete(spec) {
+            format!(
+                "{reason}, although it was running before; if it is meant to run once, set \
+                 x-swarmr.kind: job"
+            )
+        } else {
+            format!(
+                "{reason}; if it is meant to run once, set restart: \"no\"; if it is meant to exit and \
+                 run again, set deploy.restart_policy.delay"
+            )
         }
-        format!(
-            "{reason}; if it is meant to run once, set deploy.mode: replicated-job; if it is meant to \
-             exit and run again, set deploy.restart_policy.delay"
-        )
     }
 
     fn slots(&self) -> Convergence<'a> {
@@ -466,7 +434,7 @@ impl<'a> Assessor<'a> {
             && task.restarts.count > 0
             && task.restarts.streak == 0
             && crashed_after.is_none()
-            && self.state.repeats(service, self.recent_exit(task))
+            && self.may_run_again(task)
         {
             return self.converged(service.meta.created_at);
         }
@@ -475,8 +443,7 @@ impl<'a> Assessor<'a> {
             return self.pending(task);
         };
         // A stack without releases has no migrations, but its dependants wait all the same.
-        if self.is_for_command() && service.spec.stack().is_some() && self.state.runs_once(service)
-        {
+        if service.spec.stack().is_some() && self.state.is_job(service) {
             return self.migrating(task);
         }
         // A completed rollout has monitored its tasks by its own policy.
@@ -505,97 +472,25 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    /// Detects a worker that the release has made exit with 0 at its start. Nothing would restart it.
-    fn exited_worker(&self, current: &Convergence<'a>) -> Option<Convergence<'a>> {
-        let service = self.service;
-        if !current.is_converged()
-            || !may_run_once(&service.spec)
-            || self.state.runs_once(service)
-            || !self.state.has_only_run_as_worker(service)
-        {
-            return None;
-        }
-        let monitor = service.spec.update_policy().monitor;
-        let task = self.tasks().find(|task| {
-            let ended_at = task.status.applied_at;
-            task.meta.created_at >= self.since
-                && task.spec_version == service.spec_version
-                && task.status.state == TaskState::Complete
-                && ended_at <= task.running_since.unwrap_or(ended_at) + monitor + REPORT_LATENCY
-        })?;
-        let detail = format!(
-            "it kept running in earlier releases, but now exits at once: {}",
-            self.explain_exit(task)
-        );
-        let phase = Phase::Failed(ReleaseFailureKind::Update);
-        Some(self.result(phase, &detail, Some(task)))
-    }
-
-    /// Detects a service that will probably exit, so that its exit code decides the release. The wait is
-    /// limited, because a worker may have the same spec.
-    fn unfinished_one_shot(&self, current: &Convergence<'a>) -> Option<Convergence<'a>> {
-        let service = self.service;
-        let is_waiting = matches!(
-            current.phase,
-            Phase::Converged(_) | Phase::Starting | Phase::Progressing
-        );
-        let is_idle = service.stopped || service.is_skipped();
-        if !is_waiting || is_idle || !may_run_once(&service.spec) || self.state.runs_once(service) {
-            return None;
-        }
-        let wait = self.one_shot_wait()?;
-        let attempts = || {
-            self.tasks()
-                .filter(|it| it.spec_version == service.spec_version)
-        };
-        let task = attempts().find(|it| it.is_wanted() && !it.has_ended())?;
-        if let Some(exited) = self
-            .last_exit(self.since)
-            .filter(|_| task.restarts.count >= CRASH_LOOP_EXITS)
-        {
-            let detail = format!("a task keeps failing: {}", exit_reason(exited));
-            return Some(self.result(
-                Phase::CrashLooping(exited.status.applied_at),
-                &detail,
-                Some(exited),
-            ));
-        }
-        let is_running = task.running_since.is_some_and(|at| self.now < at + wait);
-        let detail =
-            format!("waiting up to {wait} for it to exit, after which it counts as a worker");
-        (is_running && current.is_converged())
-            .then(|| self.result(Phase::Progressing, &detail, Some(task)))
-    }
-
-    /// Returns how long the service may take to exit, or `None` if its earlier runs suggest a worker.
-    fn one_shot_wait(&self) -> Option<Nanos> {
-        let service = self.service;
-        let spec = &service.spec;
-        let mut runs = self.state.ended_runs(service, spec);
-        if self.state.has_run_as_worker(service, spec) {
-            None
-        } else if runs.any(|run| run.task.status.state == TaskState::Complete) {
-            Some(LONGEST_ONE_SHOT)
-        } else {
-            never_restarts(spec).then_some(FIRST_ONE_SHOT_WAIT)
-        }
-    }
-
-    /// Returns whether an exit with 0 is a success. For a server it is not, whatever its restart policy is.
+    /// Returns whether an exit with 0 can be a success. A rollout decides whether it came too early.
     fn may_finish(&self) -> bool {
         let spec = &self.service.spec;
-        let has_served =
-            || has_health_check(spec) && self.state.has_run_as_worker(self.service, spec);
-        can_complete(spec)
-            && (self.state.runs_once(self.service) || !(is_server(spec) || has_served()))
+        can_complete(spec) && (self.state.is_job(self.service) || !spec.has_clients())
     }
 
-    /// Returns the last attempt in the task's slot that has ended, unless its successor should run by now.
-    fn recent_exit(&self, task: &Task) -> Option<&'a Task> {
-        self.tasks()
-            .filter(|it| it.slot == task.slot && it.spec_version == task.spec_version)
-            .filter(|it| it.has_ended() && self.now < it.status.applied_at + LONGEST_STARTUP)
-            .max_by_key(|it| it.meta.created_at)
+    /// Returns whether a server works although the task's predecessor has exited with 0.
+    fn may_run_again(&self, task: &Task) -> bool {
+        let spec = &self.service.spec;
+        let monitor = spec.update_policy().monitor;
+        let has_stayed_up = |other: &Task| {
+            let since = other.running_since.filter(|_| other.has_ended());
+            other.slot == task.slot
+                && other.spec_version == task.spec_version
+                && since.is_some_and(|since| other.status.applied_at - since > monitor)
+        };
+        repeats(spec)
+            || (!spec.has_clients()
+                && (task.spec_version < self.began || self.tasks().any(has_stayed_up)))
     }
 
     /// Returns the longest run among the task's predecessors that have failed during the release.
@@ -620,44 +515,10 @@ impl<'a> Assessor<'a> {
             .filter_map(|failed| Some(failed.status.applied_at - failed.running_since?))
     }
 
-    /// Detects a task that worked until a dependency was updated, and whose successor does not start.
-    /// Waiting for a crash loop would keep the service down for several start periods.
-    fn broken_by_dependency(
-        &self,
-        current: &Convergence<'a>,
-        updated: &BTreeMap<&str, Timestamp>,
-    ) -> Option<Convergence<'a>> {
-        let task = current.task.filter(|it| {
-            current.phase == Phase::Starting && it.status.state == TaskState::Starting
-        })?;
-        let failed = self
-            .tasks()
-            .filter(|it| it.slot == task.slot && it.spec_version == task.spec_version)
-            .filter(|it| it.has_failed() && it.running_since.is_some())
-            .max_by_key(|it| it.meta.created_at)
-            .filter(|it| it.status.applied_at >= self.since)?;
-        let running_since = failed.running_since?;
-        let startup = running_since - failed.meta.created_at;
-        let dependencies = &self.service.spec.swarmr.as_ref()?.depends_on;
-        let cause = dependencies.iter().find(|dependency| {
-            updated.get(dependency.service.as_str()).is_some_and(|at| {
-                let deadline = task.status.applied_at.max(*at) + startup + RECOVERY_GRACE;
-                running_since < *at && deadline <= self.now
-            })
-        })?;
-        let detail = format!(
-            "it has not worked since service {} was updated: {}",
-            cause.service,
-            exit_reason(failed)
-        );
-        let phase = Phase::Failed(ReleaseFailureKind::CrashLoop);
-        Some(self.result(phase, &detail, Some(failed)))
-    }
-
     fn pending(&self, task: &'a Task) -> Convergence<'a> {
         // A long run ends the streak.
         let crashes_slowly = task.restarts.count >= CRASH_LOOP_EXITS
-            && !can_complete(&self.service.spec)
+            && !self.state.is_job(self.service)
             && self.longest_failed_run(task).is_some();
         if task.restarts.streak >= CRASH_LOOP_EXITS || crashes_slowly || self.keeps_completing(task)
         {
@@ -731,11 +592,15 @@ impl<'a> Assessor<'a> {
 
     fn migrating(&self, task: &'a Task) -> Convergence<'a> {
         let since = task.running_since.unwrap_or(task.status.applied_at);
-        self.result(
-            Phase::Migrating(since),
-            "waiting for the migration to finish",
-            Some(task),
-        )
+        let spec = &self.service.spec;
+        let detail = if spec.mode.is_job() || is_awaited(spec, self.state.dependents(self.service))
+        {
+            "waiting for the migration to finish"
+        } else {
+            "waiting for the job to exit; if it is meant to keep running, set x-swarmr.kind: server, and \
+             deploy with --supersede"
+        };
+        self.result(Phase::Migrating(since), detail, Some(task))
     }
 
     fn converged(&self, at: Timestamp) -> Convergence<'a> {

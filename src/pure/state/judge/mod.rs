@@ -2,5 +2,4 @@
 //! a new format level.
 
 pub mod convergence;
-pub mod one_shots;
 mod release;

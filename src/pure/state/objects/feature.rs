@@ -67,6 +67,11 @@ features! {
             "[Comparing the managers' states, and following a manager that went back in \
              time](operations.md#what-may-be-done-to-a-managers-disk)",
             until_then: "Only the managers' logs are compared. Nodes that refuse their leader are reported.";
+        ServiceKinds =>
+            "[Jobs and servers](shipping.md#jobs-and-servers): `on_rollback`, `required: false`, and \
+             starting a server that has stopped",
+            until_then: "A rollback skips the same services as 0.3.0 did. Only a job that others await, or \
+                         that has a job mode, is left to finish.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A binding records that its node has taken it over.

@@ -1,11 +1,13 @@
-//! Migrations: the services of a stack that run once for each release. A schema change that is killed
-//! halfway may not be repeatable, so a migration that has started is left to finish.
+//! Jobs and servers. A job of a stack, such as a migration, runs once for each change. A schema change
+//! that is killed halfway may not be repeatable, so one that has started is left to finish.
 //!
-//! These rules read only what specs declare. `apply` uses them, so they cannot change without a new format level.
+//! These rules read only what specs declare and releases record. `apply` uses them, so they cannot change
+//! without a new format level.
 
 use std::sync::Arc;
 
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::ServiceKind;
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
 
@@ -24,16 +26,20 @@ pub fn never_restarts(spec: &ServiceSpec) -> bool {
     policy.is_some_and(|policy| policy.condition() == RestartCondition::None)
 }
 
-/// Returns whether `spec` is a job without a schedule, or one of `others` waits for its completion.
+/// Returns whether `spec` is a job without a schedule: by its kind, by its mode, or because one of `others`
+/// waits for its completion.
 pub fn runs_once<'a>(spec: &ServiceSpec, others: impl Iterator<Item = &'a ServiceSpec>) -> bool {
-    let mut dependencies = others
-        .flat_map(|it| &it.swarmr)
-        .flat_map(|it| &it.depends_on);
     can_complete(spec)
         && spec.schedule().is_none()
-        && (spec.mode.is_job()
-            || dependencies
-                .any(|it| it.service == spec.name && it.condition == Condition::Completed))
+        && (spec.declared_kind() == Some(ServiceKind::Job)
+            || spec.mode.is_job()
+            || is_awaited(spec, others))
+}
+
+/// Returns whether one of `others` waits for the completion of `spec`.
+pub fn is_awaited<'a>(spec: &ServiceSpec, others: impl Iterator<Item = &'a ServiceSpec>) -> bool {
+    let mut dependencies = others.flat_map(ServiceSpec::depends_on);
+    dependencies.any(|it| it.service == spec.name && it.condition == Condition::Completed)
 }
 
 impl State {
@@ -53,10 +59,81 @@ impl State {
     }
 
     /// Applies [`runs_once`] to a stored service.
+    pub fn is_job(&self, service: &Service) -> bool {
+        !service.spec.is_workload() && runs_once(&service.spec, self.dependents(service))
+    }
+
+    /// Like [`Self::is_job`], but only as far as all managers agree. Those of level 5 ignore the kind.
     pub fn runs_once(&self, service: &Service) -> bool {
-        let dependents = self.dependents_of(service.name());
-        let specs = dependents.filter_map(|id| Some(&*self.service(id)?.spec));
-        !service.spec.is_workload() && runs_once(&service.spec, specs)
+        self.is_job(service)
+            && (self.supports(Feature::ServiceKinds)
+                || service.spec.mode.is_job()
+                || is_awaited(&service.spec, self.dependents(service)))
+    }
+
+    /// Returns the specs of the services that depend on this one.
+    pub fn dependents<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a ServiceSpec> {
+        let ids = self.dependents_of(service.name());
+        ids.filter_map(|id| Some(&*self.service(id)?.spec))
+    }
+
+    /// Returns whether all of a service's tasks have ended, and its restart policy replaces none. To stop
+    /// and start such a service runs it again.
+    pub fn has_finished(&self, service: &Service) -> bool {
+        let is_final = |task: &&Task| {
+            let is_complete = task.status.state == TaskState::Complete;
+            // The planner sets the desired state only after the task has ended.
+            let stays_ended = (is_complete && can_complete(&service.spec))
+                || (task.ended_by_itself() && task.desired == DesiredState::Shutdown);
+            stays_ended
+                && service
+                    .started_at
+                    .is_none_or(|at| at <= task.meta.created_at)
+        };
+        let tasks = self.newest_tasks(service.id);
+        !tasks.is_empty() && tasks.values().all(is_final)
+    }
+
+    /// Returns whether a service has finished with 0, or counts as if it had.
+    pub fn has_completed(&self, service: &Service) -> bool {
+        let has_failed = || {
+            let tasks = self.newest_tasks(service.id);
+            tasks.values().any(|task| task.has_failed())
+        };
+        service.is_skipped() || (self.has_finished(service) && !has_failed())
+    }
+
+    /// Returns whether a server has clients, or ran when its stack's last release succeeded.
+    pub fn must_run(&self, service: &Service) -> bool {
+        let has_run = || {
+            self.supports(Feature::ServiceKinds)
+                && self
+                    .last_released(service)
+                    .is_some_and(|it| !it.has_completed)
+        };
+        service.job.is_none() && !self.is_job(service) && (service.spec.has_clients() || has_run())
+    }
+
+    /// Returns whether a service of a release has done its work, so that only a deployment runs it again.
+    pub fn is_done(&self, service: &Service) -> bool {
+        self.last_released(service).is_some()
+            && service.spec.schedule().is_none()
+            && self.has_completed(service)
+            && !self.must_run(service)
+    }
+
+    /// Returns whether a migration runs, or a server that may yet finish within its release. If it were
+    /// stopped, it would begin again on the data that it has half written.
+    pub fn is_running_once(&self, service: &Service) -> bool {
+        let spec = &service.spec;
+        let release = spec.stack().and_then(|stack| self.active_release(stack));
+        let has_started =
+            |task: &Arc<Task>| task.desired == DesiredState::Running && !task.has_ended();
+        let may_finish = release.is_some_and(|it| {
+            it.progress.changed.contains(&service.id) && it.progress.may_finish(service)
+        });
+        (may_finish && self.tasks_of(service.id).any(has_started))
+            || !self.running_migrations(service).is_empty()
     }
 
     /// Returns the tasks that must be left to finish, if the service is a migration.

@@ -114,7 +114,8 @@ pub struct ReleasedService {
     pub revision: u64,
     /// The spec of that revision. The service may drop the revision, or be removed, before the release is.
     pub spec: Arc<ServiceSpec>,
-    /// Whether it had exited with 0 by the time that the release succeeded. From format level 5.
+    /// Whether it had exited with 0 by the time that the release succeeded, and was meant to. From format
+    /// level 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_completed: bool,
 }
@@ -147,7 +148,8 @@ impl ReleaseStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseOutcome {
     pub status: ReleaseStatus,
-    /// Names the service that has failed or has not converged. Empty after a success.
+    /// Names the service that has failed or has not converged. After a success, it names those that do not
+    /// run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub message: String,
 }
@@ -155,7 +157,25 @@ pub struct ReleaseOutcome {
 /// Lets `Arc` compare by address first.
 impl Eq for StackHistory {}
 
+impl Release {
+    pub fn has_succeeded(&self) -> bool {
+        let status = self.outcome.as_ref().map(|it| it.status);
+        status == Some(ReleaseStatus::Succeeded)
+    }
+
+    pub fn service(&self, name: &str) -> Option<&ReleasedService> {
+        let position = self
+            .services
+            .binary_search_by_key(&name, |it| &it.spec.name);
+        self.services.get(position.ok()?)
+    }
+}
+
 impl StackHistory {
+    pub fn last_success(&self) -> Option<&Arc<Release>> {
+        self.releases.iter().rfind(|it| it.has_succeeded())
+    }
+
     pub fn release(&self, number: u64) -> Option<&Arc<Release>> {
         self.releases.iter().find(|it| it.number == number)
     }
@@ -164,6 +184,12 @@ impl StackHistory {
 impl State {
     pub fn stack_history(&self, stack: &str) -> Option<&Arc<StackHistory>> {
         self.releases.get(stack)
+    }
+
+    /// Returns a service as the last successful release of its stack left it.
+    pub fn last_released(&self, service: &Service) -> Option<&ReleasedService> {
+        let history = self.stack_history(service.spec.stack()?)?;
+        history.last_success()?.service(service.name())
     }
 
     /// Returns the histories of all stacks that have one, ordered by name.

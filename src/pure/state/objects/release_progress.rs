@@ -6,12 +6,14 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ConfigId, Nanos, SecretId, ServiceId, ServiceSpec, TaskId, Timestamp};
 
 use super::files::{Config, Secret};
+use super::migration::can_complete;
 use super::registry_auth::RegistryAuths;
 use super::release::Release;
 use super::service::{Previous, Service};
@@ -37,6 +39,27 @@ pub struct ReleaseProgress {
     /// What is removed once all services have converged, in this order.
     pub removals: Vec<StackObject>,
     pub undo: UndoLog,
+    #[serde(skip_serializing_if = "is_default")]
+    pub baseline: Baseline,
+}
+
+impl ReleaseProgress {
+    /// Returns whether a task that this release has started may exit with 0 at once and stay finished.
+    pub fn may_finish(&self, service: &Service) -> bool {
+        can_complete(&service.spec)
+            && !service.spec.has_clients()
+            && !self.baseline.running.contains(&service.id)
+    }
+}
+
+/// How a stack's services were doing when a release began.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Baseline {
+    /// The servers that were running, and stay servers.
+    pub running: BTreeSet<ServiceId>,
+    /// The services that were failing, or could not start.
+    pub broken: BTreeSet<ServiceId>,
 }
 
 /// An object that a release removes.

@@ -49,6 +49,7 @@ INDEPENDENT = lines(r"""
     depends_on: [db, cache]
     depends_on: {db: {condition: service_healthy}}
     depends_on: {db: {condition: service_started, required: false, restart: false}}
+    depends_on: {db: {condition: service_started, restart: true}}
     deploy: {replicas: 3}
     deploy: {replicas: 0, mode: replicated}
     deploy: {replicas: "2", endpoint_mode: vip}
@@ -285,7 +286,6 @@ IGNORED = lines("""
     cpu_count: 2 ;; cpu_percent: 50
     cpu_count: "2" ;; cpu_percent: "50" ;; develop:
     credential_spec: {file: spec.json}
-    depends_on: {db: {condition: service_started, restart: true}}
     domainname: example.org
     external_links: ["other:alias"]
     ipc: container:other ;; pid: container:other

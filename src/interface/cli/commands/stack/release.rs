@@ -195,6 +195,9 @@ impl ReleaseCommand<'_> {
             match release.status {
                 ReleaseStatus::Succeeded => {
                     self.show_converged(&release, &mut shown);
+                    if !release.message.is_empty() {
+                        self.context.say(&format!("warning: {}", release.message));
+                    }
                     self.show_task_warnings().await;
                     return Ok(());
                 }

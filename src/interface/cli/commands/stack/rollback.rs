@@ -88,7 +88,7 @@ pub(crate) async fn run_in_project(
     service::roll_back_to_previous(context, name, progress).await
 }
 
-/// What a rollback does if the earlier release may not work with today's secrets or generated files.
+/// What a rollback does if the earlier release may not work with today's secrets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnMismatch {
     Warn,
@@ -199,28 +199,16 @@ async fn roll_back(
         let Some(to) = plan.preview.rollback_to else {
             return Ok(plan);
         };
-        let mut refusals = Vec::new();
         let older = older_secrets(context, stack, to).await?.join(", ");
         if !older.is_empty() {
             let message = format!("release {to} has other values for these secrets: {older}");
-            plan.preview.warnings.push(message.clone());
-            refusals.push(Failure::new(Exit::Denied, message).next(format!(
-                "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
+            if on_mismatch == OnMismatch::Refuse {
+                return Err(Failure::new(Exit::Denied, message).next(format!(
+                    "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
                      the earlier code, and deploy it with today's secrets."
-            )));
-        }
-        let volumes = plan.preview.newer_volumes.join(", ");
-        if !volumes.is_empty() {
-            let message = format!(
-                "a rollback runs no migration, so these volumes would keep newer files: {volumes}"
-            );
-            refusals.push(Failure::new(Exit::Denied, message).next(format!(
-                "Nothing was changed. For a database or uploads, add --to {to}. For generated \
-                     files, add --run-migrations, which runs all migrations of release {to}."
-            )));
-        }
-        if on_mismatch == OnMismatch::Refuse {
-            Failure::join(refusals)?;
+                )));
+            }
+            plan.preview.warnings.push(message);
         }
         Ok(plan)
     };

@@ -1,11 +1,8 @@
 //! The defaults of `swarmr deploy`: local mounts and environments.
 
-use std::collections::BTreeMap;
-
 use swarmr_compose::application::{Application, Environment, LocalFile, LocalPath, outline};
 use swarmr_compose::{Content, Request, Stack, convert};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::container::Healthcheck;
 use swarmr_spec::file::target_in;
 
 use super::{render_findings, request, run_with_files};
@@ -71,7 +68,6 @@ fn load(
 fn mounting(mounts: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
     let application = Application {
         inspect,
-        image_checks: BTreeMap::new(),
         deployed,
         environment: None,
     };
@@ -176,7 +172,6 @@ fn the_volume_of_a_local_directory_is_not_left_by_accident() {
     let deployed = mounting("./rows:/data", Vec::new()).unwrap().0.services;
     let application = Application {
         inspect,
-        image_checks: BTreeMap::new(),
         deployed,
         environment: None,
     };
@@ -205,7 +200,6 @@ fn variables_of_a_missing_optional_env_file_are_missed() {
     for (env_file, expected) in [("/app/web.env", vec!["SMTP"]), ("/app/unused", Vec::new())] {
         let mut application = Application {
             inspect,
-            image_checks: BTreeMap::new(),
             deployed: Vec::new(),
             environment: None,
         };
@@ -239,7 +233,6 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
     for (local, expected) in [("KEY=real", vec!["KEY"]), ("", Vec::new())] {
         let mut application = Application {
             inspect,
-            image_checks: BTreeMap::new(),
             deployed: Vec::new(),
             environment: None,
         };
@@ -270,7 +263,6 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
 fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
     let application = Application {
         inspect,
-        image_checks: BTreeMap::new(),
         deployed,
         environment: None,
     };
@@ -306,7 +298,7 @@ fn replicas_share_one_copy_of_a_new_volume() {
 }
 
 #[test]
-fn workers_without_a_check_are_monitored_for_longer() {
+fn servers_that_cannot_show_their_readiness_are_monitored_for_longer() {
     let waits = "image: a, depends_on: {migrate: {condition: service_completed_successfully}}";
     let monitor = |keys: &str, name: &str| {
         let services = format!("worker: {{{keys}}}, migrate: {{build: .}}");
@@ -317,7 +309,11 @@ fn workers_without_a_check_are_monitored_for_longer() {
     for (keys, seconds) in [
         ("build: .", 20),
         (waits, 20),
-        ("image: redis", 5),
+        ("image: redis", 20),
+        ("image: a, healthcheck: {disable: true}", 20),
+        ("image: a, deploy: {update_config: {parallelism: 2}}", 20),
+        ("image: a, restart: 'no'", 5),
+        ("image: a, expose: ['80']", 5),
         ("build: ., healthcheck: {test: check}", 5),
         ("build: ., x-swarmr: {routes: [a.test=80]}", 5),
         ("build: ., deploy: {update_config: {monitor: 1s}}", 1),
@@ -328,24 +324,29 @@ fn workers_without_a_check_are_monitored_for_longer() {
 }
 
 #[test]
-fn a_backend_is_monitored_until_the_check_of_its_servers_image_would_fail() {
-    let check = Healthcheck {
-        retries: 2,
-        ..Healthcheck::default()
+fn without_restart_only_a_server_with_clients_runs_again_after_an_exit_with_0() {
+    use swarmr_spec::policy::RestartCondition::{Any, None as Never, OnFailure};
+
+    let deploy = |keys: &str, deployed| deploying(&format!("a: {{image: a{keys}}}"), "", deployed);
+    let condition = |specs: &[ServiceSpec]| {
+        let policy = specs[0].task_template.restart_policy.as_ref();
+        policy.map(|it| it.condition())
     };
-    let application = Application {
-        inspect,
-        image_checks: [("s_web".to_owned(), check)].into(),
-        deployed: Vec::new(),
-        environment: None,
-    };
-    for (keys, seconds) in [("", 75), (", healthcheck: {disable: true}", 20)] {
-        let web = format!("image: a, ports: ['80:80'], depends_on: [app]{keys}");
-        let file = format!("services: {{app: {{build: .}}, web: {{{web}}}}}");
-        let (stack, _) = load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)]).unwrap();
-        let app = stack.services.iter().find(|it| it.name == "s_app").unwrap();
-        assert_eq!(app.update_policy().monitor.to_std().as_secs(), seconds);
+    for (keys, expected) in [
+        ("", OnFailure),
+        (", healthcheck: {test: check}", OnFailure),
+        (", ports: ['80:80']", Any),
+        (", x-swarmr: {routes: [a.test=80]}", Any),
+        (", restart: always", Any),
+        (", x-swarmr: {kind: job}", Never),
+    ] {
+        let first = deploy(keys, Vec::new());
+        assert_eq!(condition(&first), Some(expected), "{keys}");
+        assert_eq!(deploy(keys, first.clone()), first);
     }
+    let mut earlier = deploy("", Vec::new());
+    earlier[0].task_template.restart_policy = None;
+    assert_eq!(condition(&deploy("", earlier)), None);
 }
 
 fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, String), String> {
@@ -362,7 +363,6 @@ fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, S
     };
     let application = Application {
         inspect,
-        image_checks: BTreeMap::new(),
         deployed: Vec::new(),
         environment: Some(environment),
     };

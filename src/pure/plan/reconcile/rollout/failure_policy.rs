@@ -4,6 +4,7 @@
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{FailureAction, TaskId, UpdatePolicy};
 use swarmr_state::Task;
+use swarmr_state::judge::convergence::repeats;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{Slot, TaskState};
 
@@ -184,17 +185,17 @@ fn is_failure(
 fn ended_unexpectedly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
-        // A release accepts from an update what it accepts from a new service.
-        TaskState::Complete
-            if reconciler.state.repeats(reconciler.service, Some(task))
-                && depends::changing_release(reconciler).is_some() =>
-        {
-            false
-        }
-        // A clean exit is a failure only if the policy would restart the task, or a route needs it.
         TaskState::Complete => {
-            reconciler.restart_policy_of(task).condition() == RestartCondition::Any
-                || reconciler.service.spec.has_routes()
+            let service = reconciler.service;
+            let restarts = reconciler.restart_policy_of(task).condition() == RestartCondition::Any;
+            match depends::changing_release(reconciler) {
+                Some(_) if restarts => !repeats(&service.spec),
+                Some(active) => {
+                    !reconciler.state.is_job(service) && !active.progress.may_finish(service)
+                }
+                // A clean exit is a failure only if the policy would restart the task, or a route needs it.
+                None => restarts || service.spec.has_routes(),
+            }
         }
         _ => false,
     }

@@ -29,6 +29,7 @@ mod script;
 mod shapes;
 mod show;
 mod specs;
+mod verdicts;
 mod words;
 mod workloads;
 mod world;

@@ -16,7 +16,7 @@ use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::release::Release;
 use crate::objects::release_progress::{
-    ReleaseProgress, SavedService, StackObject, UndoLog, contend_for_host_port,
+    Baseline, ReleaseProgress, SavedService, StackObject, UndoLog, contend_for_host_port,
 };
 use crate::objects::selector::route_id;
 use crate::objects::service::{Previous, Service};
@@ -103,6 +103,7 @@ impl State {
         next.inherit_released_addresses(index, stack);
         next.releases.extend(history.map(|it| (stack.clone(), it)));
         let mut skipped = progress.obsolete_migrations.clone();
+        skipped.extend(&commit.skipped);
         if commit.skips_migrations {
             skipped.extend(written.iter().filter(|id| {
                 next.service(**id)
@@ -159,6 +160,18 @@ impl State {
         let superseded = self.active_release(&commit.stack).map(|it| it.progress);
         let mut undo = superseded.map(|it| it.undo.clone()).unwrap_or_default();
         let mut changed = superseded.map(|it| it.changed.clone()).unwrap_or_default();
+        let mut baseline = commit.baseline.clone();
+        if let Some(superseded) = superseded {
+            // What that release has changed is judged by the time before both.
+            let Baseline { running, broken } = &superseded.baseline;
+            for (ids, earlier) in [
+                (&mut baseline.running, running),
+                (&mut baseline.broken, broken),
+            ] {
+                ids.retain(|id| !superseded.changed.contains(id));
+                ids.extend(earlier.intersection(&superseded.changed));
+            }
+        }
         for effect in &commit.effects {
             self.record_undo(&mut undo, effect, at);
             if let Op::CreateService { id, .. }
@@ -179,6 +192,7 @@ impl State {
             obsolete_migrations: self.migrations_among(&commit.removals),
             removals: commit.removals.clone(),
             undo,
+            baseline,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::objects::job::completed_by_run;
 use crate::objects::rejected::Rejected;
 use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::objects::release_progress::{
-    ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive,
+    Baseline, ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive,
 };
 use crate::objects::selector::route_id;
 use crate::objects::task::DesiredState;
@@ -39,16 +39,23 @@ impl State {
             message,
             rolls_back,
             stops_task,
+            skipped,
         } = verdict
         else {
+            let (completed, message) = match verdict {
+                ReleaseVerdict::Succeeded { completed, message } => (Some(completed), message),
+                _ => (None, String::new()),
+            };
             release.was_rolled_back = release.outcome.is_some();
             let has_succeeded = !release.was_rolled_back;
             release.outcome.get_or_insert(ReleaseOutcome {
                 status: ReleaseStatus::Succeeded,
-                message: String::new(),
+                message,
             });
             if has_succeeded {
-                self.record_one_shots(stack, progress.since);
+                let completed = completed
+                    .unwrap_or_else(|| level5::completed_one_shots(self, stack, progress.since));
+                self.record_completed(stack, &completed);
             }
             let previous: Vec<_> = self.stack_services(stack).cloned().collect();
             self.remove_obsolete(index, at, &progress);
@@ -85,12 +92,11 @@ impl State {
             next.inherit_addresses(index, self.stack_services(stack));
             next.releases
                 .extend(history.map(|it| (stack.to_owned(), it)));
-            // The history shows which services are one-shots.
             for id in &progress.changed {
-                if next
-                    .service(*id)
-                    .is_some_and(|it| level5::is_skipped_by_rollback(&next, it, &it.spec))
-                {
+                if next.service(*id).is_some_and(|it| match &skipped {
+                    Some(names) => names.contains(it.name()),
+                    None => level5::is_skipped_by_rollback(&next, it, &it.spec),
+                }) {
                     next.skip_migration(index, at, *id);
                 }
             }
@@ -108,12 +114,36 @@ impl State {
         }
     }
 
-    /// Notes which services of the newest release have completed, so that no rollback to it repeats them.
-    fn record_one_shots(&mut self, stack: &str, since: Timestamp) {
-        let completed = level5::completed_one_shots(self, stack, since);
+    /// Notes which services of the newest release have completed, so that nothing repeats them.
+    fn record_completed(&mut self, stack: &str, completed: &BTreeSet<ServiceId>) {
         if let Some(release) = self.newest_release_mut(stack) {
             for service in &mut release.services {
                 service.has_completed = completed.contains(&service.id);
+            }
+        }
+    }
+
+    /// Prepares the releases of earlier levels for [`crate::Feature::ServiceKinds`]. They have not waited for
+    /// every service that exits, which must not count as a server that has stopped.
+    pub(in crate::apply) fn migrate_releases(&mut self) {
+        let completed = self
+            .services()
+            .filter(|it| it.spec.schedule().is_none() && self.has_completed(it));
+        let completed = BTreeSet::from_iter(completed.map(|it| it.id));
+        for stack in Vec::from_iter(self.releases.keys().cloned()) {
+            let Some(history) = self.releases.get_mut(&stack).map(Arc::make_mut) else {
+                continue;
+            };
+            if let Some(release) = history.releases.iter_mut().rfind(|it| it.has_succeeded()) {
+                for service in &mut Arc::make_mut(release).services {
+                    service.has_completed |= completed.contains(&service.id);
+                }
+            }
+            // Older managers have dropped the baseline, and all states must be equal from now on.
+            if let Some(release) = self.newest_release_mut(&stack)
+                && let Some(progress) = &mut release.progress
+            {
+                Arc::make_mut(progress).baseline = Baseline::default();
             }
         }
     }

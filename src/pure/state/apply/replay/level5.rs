@@ -1,5 +1,5 @@
 //! What `apply` guesses about services and tasks up to format level 5: which services run once, and which
-//! tasks have failed to start. `judge::one_shots` has the rules for all other code, which may change.
+//! tasks have failed to start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -166,7 +166,13 @@ impl State {
             .flat_map(|member| self.volume_tasks(member))
             .filter(|(task, _)| !task.has_ended())
             .filter_map(|(task, _)| self.service(task.service))
-            .find(|service| level5::is_running_once(self, service));
+            .find(|service| {
+                if self.supports(Feature::ServiceKinds) {
+                    self.is_running_once(service)
+                } else {
+                    level5::is_running_once(self, service)
+                }
+            });
         if let Some(service) = one_shot {
             let problem = format!(
                 "service {} is using it, and would be interrupted and run again. Wait until its deployment has finished",

@@ -16,7 +16,7 @@ use crate::assignment::changes::Changes;
 use crate::command::{Change, ReleaseCommit, ReleaseStep, ReleaseVerdict, ServiceAction};
 use crate::objects::node::NodeState;
 use crate::objects::release::ReleaseOrigin;
-use crate::objects::release_progress::{ReleaseFailure, ReleaseFailureKind, StackObject};
+use crate::objects::release_progress::{Baseline, ReleaseFailure, ReleaseFailureKind, StackObject};
 use crate::objects::service::{Hold, Rollout};
 use crate::objects::task::TaskState;
 
@@ -310,6 +310,8 @@ fn begin_release(log: &mut Log, effects: Vec<Op>, removals: Vec<StackObject>) {
         effects,
         removals,
         skips_migrations: false,
+        skipped: [].into(),
+        baseline: Baseline::default(),
         always_rolls_back: false,
         timeout: None,
         is_rotation: false,
@@ -327,6 +329,7 @@ fn rollback() -> ReleaseVerdict {
         message: String::new(),
         rolls_back: true,
         stops_task: false,
+        skipped: None,
     }
 }
 
@@ -455,6 +458,7 @@ fn nodes_learn_whether_others_await_a_service() {
         service: "shop_migrate".to_owned(),
         condition: Condition::Completed,
         on_update: true,
+        ..Dependency::default()
     }];
     accepted(cluster.log.create(2, web));
     assert!(is_awaited(&mut cluster));

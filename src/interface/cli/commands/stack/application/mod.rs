@@ -63,7 +63,6 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     let deployed = specs(context, &name).await?;
     let application = Application {
         inspect: local_paths::inspect,
-        image_checks: report::image_checks(context, &name, &deployed).await,
         deployed,
         environment,
     };

@@ -112,28 +112,6 @@ impl<'a> Risks<'a> {
     }
 }
 
-/// Returns the health checks that the running servers have from their images.
-pub(super) async fn image_checks(
-    context: &Context,
-    stack: &str,
-    deployed: &[ServiceSpec],
-) -> BTreeMap<String, Healthcheck> {
-    let mut servers = deployed.to_vec();
-    servers.retain(|spec| {
-        (spec.has_routes() || !spec.ports().is_empty())
-            && spec.task_template.container_spec.healthcheck.is_none()
-            && spec.swarmr.iter().any(|it| !it.depends_on.is_empty())
-    });
-    if servers.is_empty() {
-        return BTreeMap::new();
-    }
-    let configs = inspect(context, stack, &servers).await;
-    let checks = servers.into_iter().zip(configs);
-    checks
-        .filter_map(|(spec, config)| Some((spec.name, config?.healthcheck.filter(is_enabled)?)))
-        .collect()
-}
-
 /// Returns the paths that the image of a running service declares with `VOLUME`.
 pub(super) async fn image_volumes(
     context: &Context,

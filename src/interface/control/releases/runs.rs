@@ -1,0 +1,248 @@
+//! Which services a release runs although it does not change them, and which it changes without running
+//! them.
+//!
+//! - A job runs if its last run has failed. One that others await also runs if a service that it depends
+//!   on changes, directly or through others.
+//! - A server starts if it has failed or stopped, or if it has `restart` on a dependency that changes.
+//! - A rollback or a rotation runs no job, and no server that had completed.
+
+use std::collections::BTreeSet;
+
+use swarmr_api_types::release_plan::PlannedAction;
+use swarmr_api_types::service::final_tasks;
+use swarmr_spec::extension::OnRollback;
+use swarmr_spec::extension::dependency::Condition;
+use swarmr_spec::{RequestId, ServiceId, ServiceSpec};
+use swarmr_state::command::ServiceAction;
+use swarmr_state::judge::convergence::{Convergence, Phase};
+use swarmr_state::objects::migration::{can_complete, runs_once};
+use swarmr_state::objects::release::Release;
+use swarmr_state::objects::release_progress::Baseline;
+use swarmr_state::{Op, Service};
+
+use super::Planner;
+use super::services::update;
+
+/// What a release does with one service, apart from writing its spec.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) is_job: bool,
+    /// It gets its spec without running.
+    pub(super) is_skipped: bool,
+    /// A changed service that it must follow.
+    pub(super) follows: Option<String>,
+}
+
+/// The services that the plan has changed so far.
+#[derive(Debug, Default)]
+pub(super) struct Changes<'a> {
+    awaited: BTreeSet<&'a str>,
+    /// Those that get new tasks.
+    replaced: BTreeSet<&'a str>,
+    /// Those and all that depend on them.
+    affected: BTreeSet<&'a str>,
+}
+
+impl<'a> Changes<'a> {
+    pub(super) fn new(specs: &'a [ServiceSpec]) -> Self {
+        let dependencies = specs.iter().flat_map(ServiceSpec::depends_on);
+        let awaited = dependencies.filter(|it| it.condition == Condition::Completed);
+        Self {
+            awaited: awaited.map(|it| it.service.as_str()).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Must be called for each service after its dependencies.
+    pub(super) fn record(&mut self, spec: &'a ServiceSpec, is_replaced: bool) {
+        if is_replaced {
+            self.replaced.insert(&spec.name);
+        }
+        let mut dependencies = spec.depends_on().iter();
+        if is_replaced || dependencies.any(|it| self.affected.contains(it.service.as_str())) {
+            self.affected.insert(&spec.name);
+        }
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn run_of(&self, spec: &ServiceSpec, changes: &Changes<'_>) -> Run {
+        let stored = self.state.service_named(&spec.name).map(|it| &**it);
+        // Those that this deployment leaves alone may await it too.
+        let untouched = stored.into_iter().flat_map(|it| self.state.dependents(it));
+        let untouched = untouched.filter(|it| self.disabled.contains(&it.name));
+        let is_awaited = changes.awaited.contains(spec.name.as_str());
+        let is_job = (is_awaited && can_complete(spec)) || runs_once(spec, untouched);
+        let reruns = is_job && is_awaited && self.target.is_none();
+        let followed = spec.depends_on().iter().find(|it| {
+            let name = it.service.as_str();
+            (reruns && changes.affected.contains(name))
+                || (it.restart && !is_job && changes.replaced.contains(name))
+        });
+        Run {
+            is_job,
+            is_skipped: self.rollback_skips(spec, stored, is_job),
+            follows: followed.map(|it| it.service.clone()),
+        }
+    }
+
+    fn rollback_skips(&self, spec: &ServiceSpec, stored: Option<&Service>, is_job: bool) -> bool {
+        let Some(target) = self.target.filter(|_| !self.options.run_migrations) else {
+            return false;
+        };
+        let setting = spec.on_rollback().or_else(|| stored?.spec.on_rollback());
+        let had_completed = target
+            .service(&spec.name)
+            .is_some_and(|it| it.has_completed);
+        // The data lacks what a later release's job does if that never succeeded, or if the earlier job has
+        // run since, as it does after a restore.
+        let is_due = self.is_ahead(target)
+            && (!target.has_succeeded() || stored.is_some_and(|it| !it.is_skipped()));
+        (is_job || had_completed) && setting != Some(OnRollback::Run) && !is_due
+    }
+
+    /// Returns whether `target` has the specs of a later deployment than the stack.
+    fn is_ahead(&self, target: &Release) -> bool {
+        let Some(history) = self.state.stack_history(self.stack) else {
+            return false;
+        };
+        let deployment_of = |release: &Release| {
+            let mut number = release.number;
+            // A rollback is always later than its target.
+            while let Some(to) = history.release(number).and_then(|it| it.rollback_to) {
+                number = to;
+            }
+            number
+        };
+        let mut releases = history.releases.iter();
+        let current = releases.rfind(|it| !it.was_rolled_back && !it.is_rotation);
+        current.is_some_and(|it| deployment_of(it) < deployment_of(target))
+    }
+
+    /// Returns why a service needs new tasks, whether or not its spec changes.
+    pub(super) fn reason_to_run(&self, service: &Service, run: &Run) -> Option<String> {
+        let has_failed = matches!(
+            self.state.convergence(service, self.now).phase,
+            Phase::Failed(_)
+        );
+        let has_stopped =
+            || final_tasks(service, self.state).next().is_some() && self.state.must_run(service);
+        let reason = match &run.follows {
+            _ if !self.retries => return None,
+            _ if run.is_skipped => has_failed.then_some("its failure is cleared")?,
+            _ if service.is_skipped() && self.options.run_migrations => {
+                "it was skipped, so it runs now"
+            }
+            _ if has_failed && service.job.is_some() => "its last run failed, so it runs again",
+            _ if has_failed && can_resume(service) => "its update has failed, so it is tried again",
+            _ if has_failed => "it has failed, so it runs again",
+            Some(other) if !service.stopped => {
+                return Some(format!("it runs again, because service {other} changes"));
+            }
+            _ if has_stopped() => "it has stopped, so it starts again",
+            _ => return None,
+        };
+        Some(reason.to_owned())
+    }
+
+    /// Gives a service whose spec stays new tasks if it needs them. Returns whether it did.
+    pub(super) fn run_again(&mut self, service: &Service, run: &Run) -> bool {
+        let id = service.id;
+        let Some(reason) = self.reason_to_run(service, run) else {
+            if is_broken(&self.state.convergence(service, self.now)) {
+                self.preview.unconverged.push(service.name().to_owned());
+            }
+            return false;
+        };
+        let mut spec = ServiceSpec::clone(&service.spec);
+        let op = if run.is_skipped {
+            update(service, spec, None)
+        } else if service.job.is_some() && run.follows.is_none() {
+            let request = RequestId::from_bits(self.api.control.fresh_id());
+            Op::RunJob { id, request }
+        } else if can_resume(service) && run.follows.is_none() {
+            let steer = ServiceAction::Resume;
+            Op::SteerService { id, steer }
+        } else {
+            force_update(&mut spec);
+            update(service, spec, None)
+        };
+        self.describe(PlannedAction::Update, "service", service.name(), &reason);
+        self.effects.push(op);
+        true
+    }
+
+    /// Records what becomes of a service that gets a new spec for its tasks.
+    pub(super) fn note_run(&mut self, id: ServiceId, spec: &ServiceSpec, run: &Run) {
+        let what = if run.is_skipped {
+            self.skipped.insert(id);
+            "does not run in a rollback, unless you add --run-migrations"
+        } else if !run.is_job {
+            return;
+        } else if spec.on_rollback() == Some(OnRollback::Run) {
+            "will run once, and again in a rollback (x-swarmr.on_rollback); the release waits for it"
+        } else {
+            "will run once; the release waits for it"
+        };
+        let note = format!("service {} {what}", spec.name);
+        self.preview.notes.push(note);
+    }
+
+    pub(super) fn baseline(&self) -> Baseline {
+        let mut baseline = Baseline::default();
+        for service in self.state.stack_services(self.stack) {
+            let convergence = self.state.convergence(service, self.now);
+            let is_job = service.job.is_some() || self.state.is_job(service);
+            let mut tasks = self.state.tasks_of(service.id);
+            if is_broken(&convergence) {
+                baseline.broken.insert(service.id);
+            } else if !is_job && tasks.any(|task| task.is_wanted() && task.is_serving()) {
+                baseline.running.insert(service.id);
+            }
+        }
+        baseline
+    }
+
+    pub(super) fn plan_running_migrations(&mut self) {
+        for service in self.state.stack_services(self.stack) {
+            let name = service.name();
+            let running = self.state.running_migrations(service);
+            if running.is_empty() {
+                continue;
+            }
+            if self.options.stop_migrations {
+                let detail = "its running migration is stopped";
+                self.describe(PlannedAction::Update, "service", name, detail);
+                self.effects
+                    .extend(running.iter().map(|task| Op::DeleteTask {
+                        task: task.id,
+                        respect_budget: false,
+                        force: false,
+                    }));
+            } else {
+                self.preview.notes.push(format!(
+                    "the migration of service {name} is running, and finishes first; --stop-migrations \
+                     stops it"
+                ));
+            }
+        }
+    }
+}
+
+pub(super) const fn force_update(spec: &mut ServiceSpec) {
+    spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
+}
+
+/// Returns whether a failure has paused a server's update, which can go on where it was.
+pub(super) fn can_resume(service: &Service) -> bool {
+    let rollout = service.rollout.as_ref();
+    rollout.is_some_and(|it| it.state.is_paused()) && !can_complete(&service.spec)
+}
+
+/// Tasks that another client has just started are still monitored, but work so far.
+fn is_broken(convergence: &Convergence<'_>) -> bool {
+    let task = convergence.task;
+    let has_started = convergence.phase == Phase::Progressing
+        && task.is_some_and(|it| it.is_serving() && it.restarts.count == 0);
+    !convergence.is_converged() && !has_started
+}
