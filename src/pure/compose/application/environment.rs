@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::routing::{HttpRoute, LABEL};
 
 use super::{entries, entries_mut, is_true, items, items_mut, set_text, text};
@@ -53,9 +54,12 @@ impl Separation<'_> {
                 &hosts,
             );
         }
+        let networks = used_networks(tree);
         for section in ["volumes", "networks", "secrets", "configs"] {
             for object in entries_mut(tree, section) {
-                self.separate_name(section, &object.key, &mut object.node);
+                if section != "networks" || networks.contains(&object.key) {
+                    self.separate_name(section, &object.key, &mut object.node);
+                }
             }
         }
     }
@@ -83,6 +87,13 @@ impl Separation<'_> {
             "{what} is production's; set this environment's in {file}, or repeat it there to share it"
         );
         self.findings.error(&node.place, at, message);
+    }
+
+    /// Returns the advice to set a value in the environment's file, with its keys as one line of YAML.
+    pub(super) fn line_to_add(&self, keys: &[&str], value: &str) -> String {
+        let closing = "}".repeat(keys.len().saturating_sub(1));
+        let file = &self.environment.compose_file;
+        format!("add \"{}: {value}{closing}\" to {file}", keys.join(": {"))
     }
 
     fn production_hosts(&self) -> BTreeSet<String> {
@@ -237,7 +248,8 @@ impl Separation<'_> {
         services.any(|spec| spec.mounts().any(|mount| mount.source == source))
     }
 
-    /// Gives an external or explicitly named object the name that it would have by default.
+    /// Gives an external or explicitly named object the name that it would have by default. An external
+    /// network or config has no such counterpart, so it is refused until the environment's file repeats it.
     fn separate_name(&self, section: &str, key: &str, object: &mut Node) {
         let at = path(section, key);
         if let Some(device) = object
@@ -271,23 +283,43 @@ impl Separation<'_> {
         if !is_shared {
             return;
         }
+        if is_external && ["networks", "configs"].contains(&section) {
+            let is_repeated = object.get("external").is_some_and(|node| self.is_own(node));
+            let is_predefined = section == "networks" && is_nodes_own(&name);
+            if !is_repeated && !is_predefined {
+                let message = format!(
+                    "{name} is production's; name this environment's, or repeat production's to share it: {}",
+                    self.line_to_add(&[section, key, "name"], &name)
+                );
+                self.findings.error(&object.place, &at, message);
+            }
+            return;
+        }
         let file = &self.environment.compose_file;
         let own = format!("{}_{key}", self.request.name);
-        let message = if is_external && ["networks", "configs"].contains(&section) {
-            format!(
-                "{name} is shared with production; set its \"name\" in {file} to confirm or change that"
-            )
-        } else {
-            set_text(object, "name", &own);
-            if section == "volumes" {
-                drop(object.take("external"));
-            }
-            format!(
-                "{name} is production's, so this environment uses {own}; or set its \"name\" in {file}"
-            )
-        };
+        set_text(object, "name", &own);
+        if section == "volumes" {
+            drop(object.take("external"));
+        }
+        let message = format!(
+            "{name} is production's, so this environment uses {own}; or set its \"name\" in {file}"
+        );
         self.findings.warn(&object.place, &at, message);
     }
+}
+
+/// Returns the keys of the networks that services or selector services may be on.
+fn used_networks(tree: &Node) -> BTreeSet<String> {
+    let services = entries(tree, "services").iter();
+    let attached = services.flat_map(|service| entries(&service.node, "networks"));
+    let selectors = tree.get("x-swarmr").into_iter();
+    let selectors = selectors.flat_map(|own| entries(own, "selector_services"));
+    attached
+        .map(|network| network.key.as_str())
+        .chain(selectors.filter_map(|selector| text(&selector.node, "network")))
+        .chain(["default"])
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the routes of a service or a selector service.

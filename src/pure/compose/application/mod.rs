@@ -3,19 +3,21 @@
 //! `mounts` replaces the mounts of the client's paths, and `environment` separates an environment from
 //! production. A release keeps the changes as one more Compose file, so that its files describe it fully.
 
+mod access;
 mod credentials;
 mod defaults;
 mod env_files;
 mod environment;
 mod life_cycle;
 mod mounts;
+mod ports;
 
 use std::collections::BTreeSet;
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 
-pub use self::credentials::is_credential_name;
+pub use self::access::is_credential_name;
 pub use self::environment::Environment;
 pub use self::mounts::{LocalFile, LocalPath};
 use crate::convert::{self, Stack};
@@ -100,6 +102,7 @@ impl Application {
                 };
                 separation.apply(&mut project, &source.variables);
             }
+            ports::bind_databases_to_loopback(&mut project.tree, findings);
             env_files::require_present(&mut project.tree, file_set);
             self.pin_shared_volumes(&mut project.tree, request, findings);
             self.set_life_cycle(&mut project.tree, request);
@@ -113,10 +116,9 @@ impl Application {
                 let position = source.files.iter().filter(|file| !file.included).count();
                 source.files.insert(position, file);
             }
-            (
-                convert::convert(&request.name, project, file_set, findings),
-                source,
-            )
+            let stack = convert::convert(&request.name, project, file_set, findings);
+            ports::check_protected_routes(&stack, &written, findings);
+            (stack, source)
         })
     }
 }

@@ -65,14 +65,18 @@ fn load(
     Ok((stack, render_findings(&warnings)))
 }
 
-fn mounting(mounts: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
+pub(super) fn project(file: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
     let application = Application {
         inspect,
         deployed,
         environment: None,
     };
+    load(&application, request(&["c.yml"], &[]), &[("c.yml", file)])
+}
+
+fn mounting(mounts: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
     let file = format!("services: {{web: {{build: ., volumes: [{mounts}]}}}}");
-    load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)])
+    project(&file, deployed)
 }
 
 fn paths(stack: &Stack) -> String {
@@ -349,7 +353,11 @@ fn without_restart_only_a_server_with_clients_runs_again_after_an_exit_with_0() 
     assert_eq!(condition(&deploy("", earlier)), None);
 }
 
-fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, String), String> {
+pub(super) fn staging(
+    shared: &str,
+    own: &str,
+    others: &[(&str, &str)],
+) -> Result<(Stack, String), String> {
     let mut production = request(&["c.yml"], &[]);
     production.env_files = vec!["/app/.env".to_owned()];
     let mut request = request(&["c.yml", "c.staging.yml"], &[]);

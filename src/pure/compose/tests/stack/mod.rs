@@ -4,6 +4,7 @@ mod application;
 mod builds;
 mod compatibility;
 mod corpus;
+mod exposure;
 mod forms;
 mod malformed;
 mod merging;

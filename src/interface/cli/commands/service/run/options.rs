@@ -24,8 +24,8 @@ Examples:
   # Run three replicas at https://shop.example.com
   swarmr run --name shop --http 8080 --domain shop.example.com --replicas 3 -e MODE=production shop:2
 
-  # Run a server with a volume and a published port
-  swarmr run -v cache:/data -p 6379:6379 redis";
+  # Run a server with a volume, and a port that only the nodes reach
+  swarmr run -v cache:/data -p 127.0.0.1:6379:6379 redis";
 
 /// The options that the help lists. The others are hidden, because there are more than a hundred.
 const LISTED: &str = "image name build dockerfile build_arg target build_secret no_cache http domain route file replicas volume mount secret publish network env \
