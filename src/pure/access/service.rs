@@ -263,6 +263,7 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         backup_test: _,
         one_off: _,
         replace_after: _,
+        readiness: _,
         connections: _,
         ports: _,
         autoscale: _,

@@ -67,6 +67,7 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             previous.snapshot_command() != spec.snapshot_command(),
         ),
         ("backup test", previous.backup_test() != spec.backup_test()),
+        ("readiness", previous.readiness() != spec.readiness()),
         ("priority", previous.priority() != spec.priority()),
         ("swarmr settings", other_settings_differ(previous, spec)),
     ] {
@@ -94,6 +95,7 @@ fn other_settings_differ(previous: &ServiceSpec, spec: &ServiceSpec) -> bool {
         priority: 0,
         snapshot_command: None,
         backup_test: None,
+        readiness: None,
         ..spec.extension()
     };
     // Two settings that differ only in their form, such as an empty and an absent one, still count.

@@ -11,6 +11,7 @@ mod environment;
 mod life_cycle;
 mod mounts;
 mod ports;
+mod readiness;
 
 use std::collections::BTreeSet;
 
@@ -106,6 +107,7 @@ impl Application {
             env_files::require_present(&mut project.tree, file_set);
             self.pin_shared_volumes(&mut project.tree, request, findings);
             self.set_life_cycle(&mut project.tree, request);
+            readiness::enable(&mut project.tree);
             let changes = difference(&written, &project.tree);
             if !changes.is_empty() && !source.files.is_empty() {
                 let file = ReleaseFile {

@@ -17,6 +17,7 @@ mod objects;
 mod pod;
 mod ports;
 mod protection;
+mod readiness;
 mod routes;
 mod service;
 mod task;
@@ -26,6 +27,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::config::Payload;
+use swarmr_spec::extension::Readiness;
 use swarmr_spec::namespace::{qualify, qualify_network};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::SelectorServiceSpec;
@@ -143,6 +145,7 @@ struct Scope<'a> {
     networks: BTreeMap<String, StackNetwork>,
     secrets: BTreeMap<String, StackFile>,
     configs: BTreeMap<String, StackFile>,
+    readiness: BTreeMap<String, Readiness>,
     services: BTreeSet<String>,
     /// For each service that is a container in the tasks of another, the name of that one.
     owners: BTreeMap<String, String>,
@@ -210,6 +213,7 @@ pub(crate) fn convert(
         networks: BTreeMap::new(),
         secrets: BTreeMap::new(),
         configs: BTreeMap::new(),
+        readiness: BTreeMap::new(),
         services: BTreeSet::new(),
         owners: BTreeMap::new(),
         run_once: BTreeSet::new(),
@@ -243,6 +247,7 @@ pub(crate) fn convert(
         .iter()
         .flat_map(|(_, fields)| extension::awaited_completions(fields))
         .collect();
+    scope.readiness = readiness::of_services(&mut top, &mut services);
     service::summarize_harmless_keys(&mut services, findings);
     scope.owners = grouping::owners(&scope, &mut services);
     let mut used = BTreeSet::new();

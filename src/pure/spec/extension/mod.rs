@@ -13,6 +13,7 @@ mod one_off;
 mod ordered;
 mod pod;
 mod port;
+mod readiness;
 mod replace_after;
 mod restart;
 mod rolling;
@@ -53,6 +54,7 @@ pub use pod::{
     VolumeFile,
 };
 pub use port::{PortBinding, PortExtension, ProxyProtocol, overlap};
+pub use readiness::Readiness;
 pub use replace_after::ReplaceAfter;
 pub use restart::{Backoff, RestartExtension};
 pub use rolling::RollingExtension;
@@ -133,6 +135,9 @@ pub struct Extension {
     /// mode, the number of replicas and the volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_after: Option<ReplaceAfter>,
+    /// When a task counts as ready. By default, Swarm's rules apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub readiness: Option<Box<Readiness>>,
     /// Probes, hooks and other settings of the main container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<Box<ContainerOptions>>,

@@ -9,7 +9,8 @@ use super::inventory::{check_device_requests, check_devices};
 use super::ports::check_ports;
 use super::routes::check_routed_update;
 use crate::extension::{
-    Connections, Extension, ReplaceAfter, RestartExtension, RollingExtension, StepSize, StepUnit,
+    Connections, Extension, Readiness, ReplaceAfter, RestartExtension, RollingExtension, StepSize,
+    StepUnit,
 };
 use crate::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 
@@ -54,6 +55,9 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, finding
     }
     if let Some(setting) = extension.replace_after {
         check_replace_after(spec, setting, findings);
+    }
+    if let Some(readiness) = &extension.readiness {
+        check_readiness(readiness, findings);
     }
     if extension.strict_single {
         check_strict(spec, findings);
@@ -101,6 +105,27 @@ fn check_connections(spec: &ServiceSpec, connections: &Connections, findings: &m
             "a load-balancing policy on a dnsrr service".to_owned(),
             "only connections to the virtual IP and to routing mesh ports are load-balanced",
             "use --endpoint-mode vip, or remove the setting",
+        );
+    }
+}
+
+fn check_readiness(readiness: &Readiness, findings: &mut Findings) {
+    check_unknown_fields("Swarmr.Readiness", &readiness.other, findings);
+    let field = "Swarmr.Readiness.Expose";
+    if readiness.expose.contains(&0) {
+        findings.add(
+            field,
+            "0".to_owned(),
+            "expected a port from 1 to 65535",
+            "list the ports on which the application listens",
+        );
+    }
+    if readiness.expose.len() > Readiness::EXPOSE_MAX {
+        findings.add(
+            field,
+            format!("{} ports", readiness.expose.len()),
+            "at most 256 ports can be listed",
+            "list only those that show that the application has started",
         );
     }
 }
