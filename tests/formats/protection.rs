@@ -137,6 +137,7 @@ fn changes() -> Vec<ProtectionChange> {
         ProtectionChange::RequestBackup {
             name: volume(),
             verify: true,
+            by_operator: false,
         },
         ProtectionChange::RequestClusterBackup {
             destination: destination(),
@@ -413,5 +414,23 @@ fn protection_formats_are_compatible_with_releases() {
         ..assigned().replications.remove(0)
     };
     check_sample(&mut group, "replication-with-host-paths", &with_paths);
+    let with_policies = BackupContext {
+        by_operator: true,
+        policy: settings().backup_policy().cloned(),
+        cluster_policy: settings().backup_policy().cloned(),
+        ..context
+    };
+    check_sample(&mut group, "context-with-policies", &with_policies);
+    let request = ProtectionChange::RequestBackup {
+        name: volume(),
+        verify: false,
+        by_operator: true,
+    };
+    check_sample(&mut group, "operator-backup", &request);
+    let status = BackupStatus {
+        by_operator: true,
+        ..status()
+    };
+    check_sample(&mut group, "operator-backup-status", &status);
     group.finish();
 }

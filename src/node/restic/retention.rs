@@ -1,9 +1,18 @@
 //! Chooses the backups that a retention policy no longer keeps.
+//!
+//! An operator can change a volume's policy and request any number of backups. So that neither
+//! shortens the life of a backup, it stays while one of these keeps it:
+//!
+//! 1. The present policy.
+//! 2. The cluster's policy.
+//! 3. The policy under which it was made. In an admin's run, the present one takes its place.
+//!
+//! The last two count only the backups that an admin has requested, and one for each time of their schedules.
 
 use std::collections::BTreeSet;
 
 use swarmr_spec::Timestamp;
-use swarmr_spec::protection::Retention;
+use swarmr_spec::protection::{BackupPolicy, Retention};
 
 use crate::lineage::{Lineage, arrange};
 use crate::{BackupLabel, StoredBackup};
@@ -19,6 +28,8 @@ pub struct Expiry<'a> {
     pub earlier: &'a [StoredBackup],
     pub label: &'a BackupLabel,
     pub retention: Retention,
+    /// The cluster's policy.
+    pub floor: Option<&'a BackupPolicy>,
     /// The time of the newest backup that was verified.
     pub verified: Option<Timestamp>,
     /// The time of a backup with writes that a failover has lost.
@@ -47,14 +58,22 @@ impl Expiry<'_> {
             attempts.remove(0);
             successes.remove(0);
         }
-        let last = successes.iter().take(self.retention.last as usize);
-        let mut kept: BTreeSet<&str> = last
-            .chain(attempts.first())
-            .map(|it| it.id.as_str())
-            .collect();
-        kept.extend(self.newest_of_periods(&successes));
+        let mut kept = retained(self.retention, &successes);
+        kept.extend(attempts.first().copied().map(|it| it.id.as_str()));
         // What a failed attempt has stored may be all that is left of its day.
-        kept.extend(self.newest_of_periods(&attempts));
+        kept.extend(newest_of_periods(self.retention, &attempts));
+        if let Some(floor) = self.floor {
+            kept.extend(retained(floor.retention, &counted(floor, &successes)));
+        }
+        for (index, &backup) in successes.iter().enumerate() {
+            let id = backup.id.as_str();
+            if !kept.contains(id)
+                && let Some(policy) = self.policy_of(backup)
+                && retained(policy.retention, &counted(policy, &successes[..=index])).contains(id)
+            {
+                kept.insert(id);
+            }
+        }
         attempts
             .iter()
             .filter(|it| {
@@ -65,30 +84,66 @@ impl Expiry<'_> {
             .collect()
     }
 
-    /// `backups` begins with the newest.
-    fn newest_of_periods<'b>(&self, backups: &[&'b StoredBackup]) -> Vec<&'b str> {
-        let Retention {
-            hourly,
-            daily,
-            weekly,
-            monthly,
-            yearly,
-            ..
-        } = self.retention;
-        let mut seen: [BTreeSet<String>; 5] = Default::default();
-        let mut kept = Vec::new();
-        for backup in backups {
-            let rules = [hourly, daily, weekly, monthly, yearly]
-                .into_iter()
-                .zip(&mut seen);
-            for ((count, seen), period) in rules.zip(periods(backup.time)) {
-                if seen.len() < count as usize && seen.insert(period) {
-                    kept.push(backup.id.as_str());
-                }
+    fn policy_of<'b>(&'b self, backup: &'b StoredBackup) -> Option<&'b BackupPolicy> {
+        let original = backup.policy.as_ref()?;
+        if self.label.is_routine {
+            Some(original)
+        } else {
+            self.label.policy.as_ref()
+        }
+    }
+}
+
+/// Returns the oldest backup, those that an admin has requested, and the first after each time at
+/// which `policy` starts a run. Here and below, lists of backups begin with the newest.
+fn counted<'b>(policy: &BackupPolicy, backups: &[&'b StoredBackup]) -> Vec<&'b StoredBackup> {
+    let clocks = [policy.schedule_clock(), policy.verify_clock()];
+    let mut chosen: Vec<&StoredBackup> = Vec::new();
+    let mut due: Option<Timestamp> = None;
+    for &backup in backups.iter().rev() {
+        // A backup with a time in the future must not keep all later ones from counting.
+        let counts = !backup.is_routine
+            || chosen.last().is_none_or(|last| backup.time < last.time)
+            || due.is_some_and(|due| due <= backup.time);
+        if counts {
+            let times = clocks.iter().flatten();
+            due = times.filter_map(|clock| clock.after(backup.time)).min();
+            chosen.push(backup);
+        }
+    }
+    chosen.reverse();
+    chosen
+}
+
+fn retained<'b>(retention: Retention, backups: &[&'b StoredBackup]) -> BTreeSet<&'b str> {
+    let last = backups.iter().copied().take(retention.last as usize);
+    last.map(|it| it.id.as_str())
+        .chain(newest_of_periods(retention, backups))
+        .collect()
+}
+
+fn newest_of_periods<'b>(retention: Retention, backups: &[&'b StoredBackup]) -> Vec<&'b str> {
+    let Retention {
+        hourly,
+        daily,
+        weekly,
+        monthly,
+        yearly,
+        ..
+    } = retention;
+    let mut seen: [BTreeSet<String>; 5] = Default::default();
+    let mut kept = Vec::new();
+    for backup in backups {
+        let rules = [hourly, daily, weekly, monthly, yearly]
+            .into_iter()
+            .zip(&mut seen);
+        for ((count, seen), period) in rules.zip(periods(backup.time)) {
+            if seen.len() < count as usize && seen.insert(period) {
+                kept.push(backup.id.as_str());
             }
         }
-        kept
     }
+    kept
 }
 
 /// Names the hour, day, week, month and year of a time, in UTC.

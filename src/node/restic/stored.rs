@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use serde::Deserialize;
+use swarmr_spec::protection::BackupPolicy;
 use swarmr_spec::{Digest, Timestamp};
 use swarmr_state::objects::protection::Timeline;
 use swarmr_state::objects::volume::NamespaceIdentity;
@@ -23,6 +24,8 @@ const NODE: &str = "node=";
 const DESTINATION: &str = "destination=";
 const COMPANION: &str = "with=";
 const IMAGE: &str = "image=";
+const POLICY: &str = "policy=";
+const ROUTINE: &str = "routine";
 const EMPTY: &str = "empty";
 const RESTORED: &str = "restored";
 const BIND_MOUNT: &str = "bind-mount";
@@ -50,6 +53,8 @@ pub struct BackupLabel {
     pub destination: Option<String>,
     pub companions: Vec<String>,
     pub images: BTreeSet<Digest>,
+    pub policy: Option<BackupPolicy>,
+    pub is_routine: bool,
     pub is_empty: bool,
     pub is_restored: bool,
     pub is_bind_mount: bool,
@@ -104,7 +109,11 @@ impl BackupLabel {
                 .map(|name| format!("{COMPANION}{name}")),
         );
         tags.extend(self.images.iter().map(|id| format!("{IMAGE}{id}")));
+        if let Some(policy) = &self.policy {
+            tags.push(format!("{POLICY}{policy}").replace(',', ";"));
+        }
         for (flag, is_set) in [
+            (ROUTINE, self.is_routine),
             (EMPTY, self.is_empty),
             (RESTORED, self.is_restored),
             (BIND_MOUNT, self.is_bind_mount),
@@ -152,6 +161,10 @@ pub struct StoredBackup {
     pub companions: Option<Vec<String>>,
     /// The built images that a backup of the state needs.
     pub images: BTreeSet<Digest>,
+    /// The volume's policy when it was made.
+    pub policy: Option<BackupPolicy>,
+    /// Whether a schedule or an operator started its run, and not an admin.
+    pub is_routine: bool,
     pub is_empty: bool,
     /// Whether the volume's content goes back to a restored backup.
     pub is_restored: bool,
@@ -181,6 +194,10 @@ impl Tags {
 
     fn has(&self, flag: &str) -> bool {
         self.0.iter().any(|tag| tag == flag)
+    }
+
+    fn policy(&self) -> Option<BackupPolicy> {
+        self.all(POLICY).next()?.replace(';', ",").parse().ok()
     }
 
     fn position(&self) -> Option<Position> {
@@ -229,6 +246,8 @@ impl StoredBackup {
             destination: tags.get(DESTINATION),
             companions: order.map(|_| tags.all(COMPANION).map(str::to_owned).collect()),
             images: tags.all(IMAGE).filter_map(|it| it.parse().ok()).collect(),
+            policy: tags.policy(),
+            is_routine: tags.has(ROUTINE),
             is_empty: tags.has(EMPTY),
             is_restored: tags.has(RESTORED),
             is_bind_mount: tags.has(BIND_MOUNT),

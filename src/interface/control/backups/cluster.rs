@@ -10,7 +10,7 @@ use swarmr_restic::{
     BackupLabel, Content, ErrorKind, Expiry, Lineage, Position, Repository, StoredBackup,
 };
 use swarmr_spec::Timestamp;
-use swarmr_spec::protection::{DestinationSpec, Retention};
+use swarmr_spec::protection::{BackupPolicy, DestinationSpec};
 use swarmr_state::State;
 use swarmr_state::backup::{Backup, BackupKey, BackupWriter};
 use swarmr_state::objects::protection::{BackupOutcome, BackupRun, Destination};
@@ -106,7 +106,9 @@ pub(super) async fn back_up(
         .unwrap_or_default();
     let policy = state.cluster().and_then(|it| it.spec.backup_policy());
     let policy = policy.filter(|it| it.destination == destination.name);
-    let retention = policy.map_or(Retention::DEFAULT, |it| it.retention);
+    let policy = policy
+        .cloned()
+        .unwrap_or_else(|| BackupPolicy::new(&destination.name));
 
     let mut images = ImageRun::new(control, destination)?;
     let stored = Box::pin(images.store(&state, destination, run.verify)).await;
@@ -132,13 +134,16 @@ pub(super) async fn back_up(
         }),
         size: archive.metadata().map_err(BackupError::Write)?.len(),
         images: images.needed_ids(),
+        is_routine: status.is_scheduled || status.by_operator,
         ..BackupLabel::default()
     }
     .after(&earlier);
     let expiry = Expiry {
         earlier: &earlier,
         label: &label,
-        retention,
+        retention: policy.retention,
+        // Each backup of a volume starts one of the state, at any rate that an operator chooses.
+        floor: Some(&policy),
         verified: status.verified_snapshot,
         before_failover: None,
     };

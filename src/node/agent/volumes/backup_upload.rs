@@ -175,6 +175,8 @@ impl Upload {
                 previous_run: context.completed_run,
             }),
             node: context.hostname.clone(),
+            policy: context.policy.clone(),
+            is_routine: context.is_scheduled || context.by_operator,
             is_empty,
             is_restored: context.is_restored,
             is_bind_mount: backup.group.host_path.is_some(),
@@ -213,6 +215,7 @@ impl Upload {
             earlier: &self.earlier,
             label: &self.label,
             retention: backup.retention,
+            floor: self.context.cluster_policy.as_ref(),
             verified: self.context.verified_snapshot,
             before_failover: self.context.backup_before_failover,
         }

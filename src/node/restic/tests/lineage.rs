@@ -1,5 +1,6 @@
 //! The order, the choice and the retention of backups, without restic.
 
+use swarmr_spec::protection::BackupPolicy;
 use swarmr_state::objects::protection::Timeline;
 
 use super::*;
@@ -60,12 +61,100 @@ impl History {
             earlier: &self.backups,
             label: &label,
             retention,
+            floor: None,
             verified: None,
             before_failover: None,
         }
         .expired(true)
         .join(" ")
     }
+}
+
+/// A volume whose backups are each followed by their retention.
+#[derive(Default)]
+struct Runs {
+    history: History,
+    floor: Option<BackupPolicy>,
+}
+
+impl Runs {
+    fn run(&mut self, policy: &str, day: u32, is_routine: bool) {
+        let policy: BackupPolicy = policy.parse().unwrap();
+        let label = BackupLabel {
+            policy: Some(policy.clone()),
+            is_routine,
+            ..made("c", "v", u64::from(self.history.uploads) + 1, day)
+        }
+        .after(&self.history.backups);
+        let expired = Expiry {
+            earlier: &self.history.backups,
+            label: &label,
+            retention: policy.retention,
+            floor: self.floor.as_ref(),
+            verified: None,
+            before_failover: None,
+        }
+        .expired(true);
+        self.history.backups.retain(|it| !expired.contains(&it.id));
+        self.history.upload(label);
+    }
+
+    fn routine(&mut self, policy: &str, day: u32) {
+        self.run(policy, day, true);
+    }
+
+    fn by_admin(&mut self, policy: &str, day: u32) {
+        self.run(policy, day, false);
+    }
+
+    fn kept(&self) -> String {
+        Vec::from_iter(self.history.backups.iter().map(|it| it.id.as_str())).join(" ")
+    }
+}
+
+const KEEP_ONE: &str = "to=a,keep-last=1";
+const KEEP_THREE: &str = r#"to=a,"schedule=0,1 0 * * *",keep-last=3"#;
+
+#[test]
+fn a_schedule_removes_what_its_policy_does_not_keep() {
+    let mut runs = Runs::default();
+    (1..=6).for_each(|day| runs.routine(KEEP_THREE, day));
+    assert_eq!(runs.kept(), "4 5 6");
+}
+
+#[test]
+fn an_operators_backups_displace_none() {
+    let mut runs = Runs::default();
+    (1..=3).for_each(|day| runs.routine(KEEP_THREE, day));
+    (0..4).for_each(|_| runs.routine(KEEP_THREE, 3));
+    assert_eq!(runs.kept(), "1 2 3 4 5 6 7");
+    (4..=6).for_each(|day| runs.routine(KEEP_THREE, day));
+    assert_eq!(runs.kept(), "8 9 10");
+}
+
+#[test]
+fn a_shorter_policy_reaches_earlier_backups_only_in_an_admins_run() {
+    let mut runs = Runs::default();
+    (1..=3).for_each(|day| runs.routine(KEEP_THREE, day));
+    runs.routine(KEEP_ONE, 3);
+    assert_eq!(runs.kept(), "1 2 3 4");
+    runs.routine(KEEP_ONE, 4);
+    assert_eq!(runs.kept(), "2 3 5");
+    runs.by_admin(KEEP_ONE, 4);
+    assert_eq!(runs.kept(), "6");
+}
+
+#[test]
+fn the_clusters_retention_is_a_floor_also_in_an_admins_run() {
+    let mut runs = Runs {
+        floor: Some(KEEP_THREE.parse().unwrap()),
+        ..Runs::default()
+    };
+    (1..=4).for_each(|day| runs.routine(KEEP_ONE, day));
+    assert_eq!(runs.kept(), "2 3 4");
+    (0..3).for_each(|_| runs.routine(KEEP_ONE, 4));
+    runs.by_admin(KEEP_ONE, 4);
+    assert_eq!(runs.kept(), "3 4 8");
 }
 
 #[test]
@@ -109,6 +198,7 @@ fn periods_keep_their_newest_backup_and_the_verified_one_stays() {
         earlier: &history.backups,
         label: &next,
         retention,
+        floor: None,
         verified: Some(label("", 7).time),
         before_failover: None,
     };

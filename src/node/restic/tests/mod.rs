@@ -84,6 +84,7 @@ impl Fixture {
             earlier: &earlier,
             label: &label,
             retention: keep_last(1),
+            floor: None,
             verified: None,
             before_failover: None,
         };

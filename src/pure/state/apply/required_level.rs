@@ -165,6 +165,9 @@ impl Op {
                 }
             }
             Self::AdvanceRelease(step) => step.needs(),
+            Self::ChangeProtection(change) if change.is_operator_backup() => {
+                Feature::OperatorBackups.level()
+            }
             Self::UpdateCluster { .. }
             | Self::AddNode(_)
             | Self::UpdateNode { .. }

@@ -72,6 +72,10 @@ features! {
              starting a server that has stopped",
             until_then: "A rollback skips the same services as 0.3.0 did. Only a job that others await, or \
                          that has a job mode, is left to finish.";
+        OperatorBackups =>
+            "[An operator's backups displace no others](backups.md#retention)",
+            nodes: "Those that back up volumes",
+            until_then: "An operator's `backup run` counts as an admin's.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A binding records that its node has taken it over.

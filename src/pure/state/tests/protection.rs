@@ -128,6 +128,7 @@ impl Log {
         self.protect(ProtectionChange::RequestBackup {
             name: "rows".to_owned(),
             verify: false,
+            by_operator: false,
         })
     }
 

@@ -12,6 +12,7 @@ use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::remote::ClientRole;
+use swarmr_state::Feature;
 use swarmr_state::objects::protection::{DestinationAccess, ProtectionChange};
 
 use super::archive::internal;
@@ -22,18 +23,21 @@ use crate::handlers::destinations;
 use crate::http::lenient;
 
 pub(crate) async fn run(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let verify = req.query.strict_flag("verify")?;
+    let is_admin = api.caller.role() == ClientRole::Admin;
+    let state = api.read().await?;
     let change = ProtectionChange::RequestBackup {
         name: name.to_owned(),
-        verify: req.query.strict_flag("verify")?,
+        verify,
+        by_operator: !is_admin && state.supports(Feature::OperatorBackups),
     };
     // An admin's request for any backup takes a destination over after a restore.
-    let state = api.read().await?;
     let destination = state
         .backup_policy(name)
         .and_then(|it| state.destination(&it.destination));
     if let Some(destination) = destination
         && matches!(destination.access, DestinationAccess::Restored { .. })
-        && api.caller.role() == ClientRole::Admin
+        && is_admin
     {
         let name = destination.name.clone();
         api.propose(operation(ProtectionChange::TakeOverDestination { name }))

@@ -27,6 +27,7 @@ impl BackupStatus {
         }
         self.last_requested = Some(at);
         self.is_scheduled = false;
+        self.by_operator = false;
     }
 
     /// Records an attempt at the run that is due, or at one that it has replaced.
@@ -75,6 +76,7 @@ impl State {
         at: Timestamp,
         name: &str,
         verify: bool,
+        by_operator: bool,
     ) -> Result<(), Rejected> {
         if self.unbound_protection(name).is_none() {
             self.check_snapshot_source(name)?;
@@ -87,10 +89,14 @@ impl State {
             return Err(volume_error(name, problem));
         };
         self.start_cluster_backup(index, at, &policy.destination, verify)?;
+        if let Some(stored) = self.destinations.get_mut(&policy.destination) {
+            Arc::make_mut(stored).cluster_backup.by_operator = by_operator;
+        }
         self.edit_protection(name, VolumeProtection::accept_copies);
         for member in self.protection_group(name) {
             if self.backup_policy(&member).as_ref() == Some(&policy) {
                 self.start_volume_backup(index, at, &member, &policy.destination, verify);
+                self.edit_protection(&member, |record| record.backup.by_operator = by_operator);
             }
         }
         Ok(())

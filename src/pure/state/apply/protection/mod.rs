@@ -76,8 +76,12 @@ impl State {
                 let version = self.request_sync(index, at, &name)?;
                 return Ok(Reply::Written { version });
             }
-            ProtectionChange::RequestBackup { name, verify } => {
-                self.request_backup(index, at, &name, verify)?;
+            ProtectionChange::RequestBackup {
+                name,
+                verify,
+                by_operator,
+            } => {
+                self.request_backup(index, at, &name, verify, by_operator)?;
             }
             ProtectionChange::RequestClusterBackup {
                 destination,

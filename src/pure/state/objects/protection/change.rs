@@ -73,6 +73,9 @@ pub enum ProtectionChange {
     RequestBackup {
         name: String,
         verify: bool,
+        /// Whether the client is not an admin, so that the run displaces no backup.
+        #[serde(default, skip_serializing_if = "is_default")]
+        by_operator: bool,
     },
     RequestClusterBackup {
         destination: String,
@@ -239,6 +242,16 @@ impl ProtectionChange {
             | Self::RequestBackup { name, .. } => Some(name),
             _ => None,
         }
+    }
+
+    pub(crate) const fn is_operator_backup(&self) -> bool {
+        matches!(
+            self,
+            Self::RequestBackup {
+                by_operator: true,
+                ..
+            }
+        )
     }
 
     /// Returns whether only the leader proposes it.

@@ -3,6 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::protection::BackupPolicy;
 use swarmr_spec::{NodeId, Timestamp};
 
 use super::{Destination, VolumeProtection};
@@ -89,6 +91,14 @@ pub struct BackupContext {
     pub is_scheduled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_before_failover: Option<Timestamp>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub by_operator: bool,
+    /// The volume's policy, which the backup records. `None` if the leader is of an earlier release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<BackupPolicy>,
+    /// Whatever it would keep is kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_policy: Option<BackupPolicy>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +156,12 @@ impl State {
             is_restored: record.is_restored() && record.copies.len() <= 1,
             is_scheduled: record.backup.is_scheduled,
             backup_before_failover: record.backup_before_failover,
+            by_operator: record.backup.by_operator,
+            policy: self.backup_policy(&record.name),
+            cluster_policy: self
+                .cluster()
+                .and_then(|it| it.spec.backup_policy())
+                .cloned(),
         }
     }
 }

@@ -181,6 +181,9 @@ pub struct BackupStatus {
     /// Whether the schedule has started `run`, and not a user.
     #[serde(skip_serializing_if = "is_default")]
     pub is_scheduled: bool,
+    /// Whether a client that is not an admin has requested `run`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub by_operator: bool,
 }
 
 /// A request for one backup.

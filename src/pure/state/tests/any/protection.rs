@@ -158,7 +158,11 @@ fn some_request([a, b, c, d, e, _]: [u8; 6]) -> ProtectionChange {
             destination,
             verify,
         },
-        4 => ProtectionChange::RequestBackup { name, verify },
+        4 => ProtectionChange::RequestBackup {
+            name,
+            verify,
+            by_operator: false,
+        },
         5 => ProtectionChange::RequestSync { name },
         6 => ProtectionChange::ContentReplaced { name, node },
         7 | 8 => ProtectionChange::UpdateVolume {
