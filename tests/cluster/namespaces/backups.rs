@@ -100,3 +100,48 @@ fn extended_a_client_reaches_only_the_backups_of_its_own_namespace() -> Result<(
     }
     Ok(())
 }
+
+#[test]
+fn extended_a_client_cannot_push_out_earlier_backups() -> Result<()> {
+    let tenants = Tenants::start()?;
+    let node = tenants.node();
+    let storage = tempfile::tempdir()?;
+    let destination = json!({"Name": "offsite", "Location": storage.path(),
+        "Credentials": {"Password": PASSWORD}});
+    tenants
+        .api()
+        .post("/swarmr/v1/backup-destinations", &destination)?;
+    let create = "service create --name team_db --mount src=team_data,dst=/data db:1";
+    run(node, create);
+    fs::write(rows(&tenants, "team_data"), "orders")?;
+    let policy = "to=offsite,schedule=@yearly,verify=@yearly,max-pause=20s";
+    run(node, &format!("update --backup {policy},keep-last=2"));
+    eventually("the volume is backed up", WAIT_LIMIT, || {
+        node.swarmr(&["backup", "run", "team_data"])?.ok()
+    })?;
+    let earlier = run(node, "backup ls -q team_data");
+
+    let alice = tenants.client("alice", &json!({"team": "operator"}))?;
+    let volume = format!("{VOLUMES}/team_data");
+    let shorter = json!({"Backup": format!("{policy},keep-last=1")});
+    let updated = alice.send("POST", &format!("{volume}/update"), &shorter)?;
+    ensure!(updated.status == 200, "{}", updated.text());
+    let last_success =
+        || -> Result<String> { Ok(text(&alice.get(&volume)?, "/Backups/State/LastSuccess")) };
+    for _ in 0..3 {
+        let before = last_success()?;
+        let requested = alice.send("POST", &format!("{volume}/backups"), &json!({}))?;
+        ensure!(requested.status < 300, "{}", requested.text());
+        eventually("the backup has succeeded", WAIT_LIMIT, || {
+            ensure!(last_success()? != before, "the last is still {before}");
+            Ok(())
+        })?;
+    }
+    let kept = run(node, "backup ls -q team_data");
+    ensure!(kept.starts_with(&earlier), "{kept} lacks {earlier}");
+
+    run(node, &format!("update --backup {policy},keep-last=1"));
+    run(node, "backup run team_data");
+    assert_eq!(run(node, "backup ls -q team_data").lines().count(), 1);
+    Ok(())
+}

@@ -179,6 +179,7 @@ impl FromStr for BackupPolicy {
         let invalid = || ParseError::new("backup policy", text, BACKUP_SYNTAX);
         let mut policy = Self::default();
         let mut retention: Option<Retention> = None;
+        let mut has_last = false;
         for (key, value) in unique_pairs(text).ok_or_else(invalid)? {
             match key.as_str() {
                 "to" => policy.destination = value,
@@ -189,6 +190,7 @@ impl FromStr for BackupPolicy {
                     let count = retention.get_or_insert_default().count_mut(&key);
                     let count = count.ok_or_else(invalid)?;
                     *count = number("number of backups", &value)?;
+                    has_last |= key == "keep-last";
                 }
             }
         }
@@ -197,6 +199,9 @@ impl FromStr for BackupPolicy {
         }
         policy.retention = retention.unwrap_or(Retention::DEFAULT);
         policy.validate()?;
+        if !has_last {
+            policy.retention.last = Retention::DEFAULT.last;
+        }
         Ok(policy)
     }
 }
@@ -206,6 +211,7 @@ impl fmt::Display for BackupPolicy {
         let mut list = OptionList::default();
         list.text("to", &self.destination);
         list.text("schedule", &self.schedule);
+        list.value("keep-last", (self.retention.last == 0).then_some(0));
         for (key, count) in self.retention.rules() {
             list.value(key, Some(count));
         }
@@ -237,8 +243,8 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// The retention of a policy that has no `keep-` key. Without `last`, a backup that is taken after
-    /// a mistake would replace the good one of the same day.
+    /// The retention of a policy that has no `keep-` key. Its `last` also applies beside other keys, or a
+    /// backup that is taken after a mistake would replace the good one of the same day.
     pub const DEFAULT: Self = Self {
         last: 3,
         hourly: 0,

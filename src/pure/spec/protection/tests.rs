@@ -54,6 +54,13 @@ fn backup_policies_have_defaults_and_limits() {
     assert_eq!(policy.schedule, "0 3,15 * * *");
     assert_eq!(Vec::from_iter(policy.retention.rules()), [("keep-last", 2)]);
     assert_eq!(policy.to_string(), text);
+    for (keys, stored) in [
+        ("keep-daily=7", "keep-last=3,keep-daily=7"),
+        ("keep-daily=7,keep-last=0", "keep-last=0,keep-daily=7"),
+    ] {
+        let policy: BackupPolicy = format!("to=a,{keys}").parse().unwrap();
+        assert_eq!(policy.to_string(), format!("to=a,schedule=@daily,{stored}"));
+    }
     for (text, reason) in [
         ("schedule=@daily", "to=DESTINATION"),
         ("to=a,schedule=0 3,15 * * *", "double quotes"),
