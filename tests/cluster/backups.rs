@@ -916,7 +916,21 @@ fn extended_a_deployment_ends_backups_only_if_its_file_turns_them_off() {
         "service update -q --volume-backup shop_db:to=offsite --volume-backup /media:to=offsite shop_web",
     );
     assert_eq!(policies_after_deploying("{}"), 2);
+    run(manager, "service update -q --label-add later=1 shop_web");
+    let to_first = swarmr(manager, "service rollback --to-revision 1 shop_web");
+    refused(&to_first, 4, &["/media loses its backup policy"]).unwrap();
     assert_eq!(policies_after_deploying("{x-swarmr: {backup: 'off'}}"), 1);
+
+    let has_replicas = || {
+        let service = manager.api().get("/services/shop_web").unwrap();
+        service["Spec"].to_string().contains("every=1h")
+    };
+    policies_after_deploying("{x-swarmr: {replicate: 'every=1h'}}");
+    assert!(has_replicas());
+    policies_after_deploying("{}");
+    assert!(has_replicas());
+    policies_after_deploying("{x-swarmr: {replicate: 'off'}}");
+    assert!(!has_replicas());
 }
 
 #[test]

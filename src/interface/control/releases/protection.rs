@@ -1,64 +1,69 @@
 //! The policies of replicas and backups that a release keeps although its specs lack them.
+//!
+//! Only `off` ends one, so that neither a rollback nor a file that lacks a policy from `service update` does.
 
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::container::Mount;
 use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 
 use super::Planner;
 
 impl Planner<'_> {
-    /// Only `off` ends the backups of a mount, so that neither a rollback nor a file that lacks a policy
-    /// from `service update` does.
     pub(super) fn keep_protection(&mut self, old: &ServiceSpec, new: &mut ServiceSpec) {
         let mut kept = Vec::new();
         for (mount, policy) in old.backed_up_binds() {
-            if new.path_backup(&mount.target).is_none()
-                && new
-                    .mounts()
-                    .any(|other| other.is_bind() && other.target == mount.target)
+            let target = &mount.target;
+            if new.path_backup(target).is_none()
+                && new.mounts().any(|it| it.is_bind() && it.target == *target)
             {
-                new.set_path_backup(&mount.target, Some(&Setting::On(policy)));
-                kept.push((
-                    &mount.target,
-                    format!(
-                        "the label {PATH_BACKUP_LABEL}{} under deploy.labels",
-                        mount.target
-                    ),
-                ));
+                new.set_path_backup(target, Some(&Setting::On(policy)));
+                let key = format!("the label {PATH_BACKUP_LABEL}{target} under deploy.labels");
+                kept.push((target, "backup", key));
             }
         }
         for mount in old.named_volumes() {
-            let Some(policy @ Setting::On(_)) = mount.protection().backup else {
+            let mut mounts = mounts_of(new, &mount.source);
+            if mounts.is_empty() {
                 continue;
-            };
-            let others = new
-                .swarmr
-                .iter_mut()
-                .flat_map(|extension| &mut extension.containers)
-                .flat_map(|container| &mut container.container_spec.mounts);
-            let same_volume: Vec<_> = new
-                .task_template
-                .container_spec
-                .mounts
-                .iter_mut()
-                .chain(others)
-                .filter(|other| other.source == mount.source)
-                .collect();
-            if !same_volume.is_empty()
-                && same_volume
-                    .iter()
-                    .all(|other| other.protection().backup.is_none())
+            }
+            let protection = mount.protection();
+            if protection.backup_policy().is_some()
+                && mounts.iter().all(|it| it.protection().backup.is_none())
             {
-                for other in same_volume {
-                    other.set_backup(Some(&policy));
+                for other in &mut mounts {
+                    other.set_backup(protection.backup.as_ref());
                 }
-                kept.push((&mount.target, "x-swarmr.backup of its volume".to_owned()));
+                let key = "x-swarmr.backup of its volume".to_owned();
+                kept.push((&mount.target, "backup", key));
+            }
+            if protection.replication_policy().is_some()
+                && mounts.iter().all(|it| it.protection().replicate.is_none())
+            {
+                for other in &mut mounts {
+                    other.set_replicate(protection.replicate.as_ref());
+                }
+                let key = "x-swarmr.replicate of its volume".to_owned();
+                kept.push((&mount.target, "replication", key));
             }
         }
         let name = &new.name;
-        for (target, key) in kept {
+        for (target, kind, key) in kept {
             self.preview.warnings.push(format!(
-                "{target} of service {name} keeps a backup policy that the file lacks: set {key} to a policy, or to off"
+                "{target} of service {name} keeps a {kind} policy that the file lacks: set {key} to a policy, or to off"
             ));
         }
     }
+}
+
+/// Returns the mounts of a volume in all containers.
+fn mounts_of<'a>(spec: &'a mut ServiceSpec, volume: &str) -> Vec<&'a mut Mount> {
+    let others = spec
+        .swarmr
+        .iter_mut()
+        .flat_map(|extension| &mut extension.containers)
+        .flat_map(|container| &mut container.container_spec.mounts);
+    let main = spec.task_template.container_spec.mounts.iter_mut();
+    main.chain(others)
+        .filter(|it| it.source == volume)
+        .collect()
 }

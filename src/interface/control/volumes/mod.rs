@@ -9,6 +9,7 @@ pub mod deletion;
 pub mod failover;
 mod locate;
 pub mod moves;
+mod policies;
 mod siblings;
 pub mod transfer;
 mod users;
@@ -23,6 +24,7 @@ use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{FindError, Op, Rejected, State};
 use tokio::time::timeout;
 
+pub use self::policies::check_rollback;
 pub use self::warnings::warnings;
 use crate::request::RequestContext;
 

@@ -8,6 +8,8 @@ use swarmr_spec::{ServiceId, ServiceSpec, UpdateOrder};
 use swarmr_state::State;
 use swarmr_state::objects::volume::{Affinity, VolumeUse};
 
+use super::policies::ended_policies;
+
 /// Maximum number of per-volume warnings. A service with one volume per slot would otherwise get a
 /// warning for every slot.
 const WARNINGS_MAX: usize = 5;
@@ -21,7 +23,7 @@ pub fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<String>
         .take(WARNINGS_MAX)
         .collect();
     if let Some(service) = state.service(id) {
-        warnings.extend(ended_backups(&service.spec, spec));
+        warnings.extend(ended_policies(state, &service.spec, spec));
     }
     let mut bound = uses
         .iter()
@@ -44,28 +46,6 @@ pub fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<String>
         ));
     }
     warnings
-}
-
-/// A rollback can end a mount's backups without the user thinking of them.
-fn ended_backups(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
-    let policy = |spec: &ServiceSpec, target: &str| {
-        let mount = spec.mounts().find(|mount| mount.target == target)?;
-        mount
-            .protection()
-            .backup
-            .or_else(|| spec.path_backup(target))?
-            .into_policy()
-    };
-    new.mounts()
-        .map(|mount| mount.target.as_str())
-        .filter(|target| policy(new, target).is_none())
-        .filter_map(|target| {
-            Some(format!(
-                "{target} loses its backup policy, which was {}",
-                policy(old, target)?
-            ))
-        })
-        .collect()
 }
 
 fn volume_warning(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option<String> {

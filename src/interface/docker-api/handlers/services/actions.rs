@@ -3,6 +3,7 @@
 use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::route::service_action::Verb;
+use swarmr_control::volumes;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::Query;
 use swarmr_http_server::reply;
@@ -39,9 +40,11 @@ pub(crate) fn change(
         },
         Verb::Pause => ServiceAction::Pause,
         Verb::Resume => ServiceAction::Resume,
-        Verb::Rollback => ServiceAction::RollBackTo {
-            revision: number(query.get("revision").unwrap_or_default())?,
-        },
+        Verb::Rollback => {
+            let revision = number(query.get("revision").unwrap_or_default())?;
+            volumes::check_rollback(state, service, revision)?;
+            ServiceAction::RollBackTo { revision }
+        }
         Verb::Restart => ServiceAction::Restart {
             seen: state.index(),
         },
