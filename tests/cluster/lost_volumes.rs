@@ -276,6 +276,7 @@ fn a_restored_cluster_finds_the_first_backup_since_a_volume_was_restored() {
     run(manager, "backup run rows");
     local[1].kill().unwrap();
     state.restore(manager);
+    wait_for_output(manager, "status", "nothing is backed up to offsite");
     run(manager, "node rm --force n2");
     run(manager, "volume restore --lost");
     wait_for_row(&local, Some("newer"));

@@ -56,7 +56,6 @@ pub async fn read_cluster_backup(
     let mut read = read.map_err(BackupError::Read)?;
     read.state
         .relocate_destination(chosen.destination.as_deref(), spec);
-    read.state.prepare_disaster_recovery();
     Ok(read)
 }
 

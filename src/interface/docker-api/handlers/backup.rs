@@ -151,7 +151,8 @@ fn replaced_manager(state: &State, name: &str) -> Result<Option<NodeId>, ApiErro
     Ok(Some(node.id))
 }
 
-async fn restore_cluster(api: &Api, request: RestoreRequest) -> HandlerResult {
+async fn restore_cluster(api: &Api, mut request: RestoreRequest) -> HandlerResult {
+    request.state.prepare_disaster_recovery();
     let contents = request.backup.contents(&request.state);
     let node = api.control.restore(request).await?;
     reply::ok(&Restored { node, contents })

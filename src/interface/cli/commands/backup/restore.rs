@@ -106,7 +106,10 @@ async fn from_file(
     let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
     let target = api::backups::restore().query(&query).target();
     let restored: Restored = client.upload(&target, file::read(path)?).await?;
-    print_restored(context, &restored)
+    print_restored(context, &restored)?;
+    context.print(
+        "Backups to destinations are suspended until \"swarmr backup run\" takes them over.\n",
+    )
 }
 
 async fn from_location(

@@ -91,7 +91,7 @@ impl State {
         }
     }
 
-    /// Prepares a state that was read from a destination for its restore. The old cluster may be alive,
+    /// Prepares a state that was read from a backup for its restore. The old cluster may be alive,
     /// so backups stop until a takeover.
     pub fn prepare_disaster_recovery(&mut self) {
         let Some(from) = self.timeline() else { return };
