@@ -641,6 +641,14 @@ fn data_without_a_backup_is_listed_until_it_is_marked_as_disposable() {
     ] {
         assert!(status.contains(data), "{status}");
     }
+    let _offsite = Offsite::create(manager);
+    let partial = swarmr(manager, "backup run");
+    assert!(
+        partial.code == Some(1)
+            && partial.stdout.contains("backed up the cluster state")
+            && partial.stderr.contains("bind mount /media of web"),
+        "{partial}"
+    );
     run(
         manager,
         "service update -d --volume-backup uploads:off --volume-backup /cache:off --volume-backup /tmp:off web",
@@ -650,6 +658,7 @@ fn data_without_a_backup_is_listed_until_it_is_marked_as_disposable() {
         "uploads=disposable\n/cache=disposable\n/media=disposable"
     );
     assert!(!run(manager, "status").contains("Single points of failure"));
+    run(manager, "backup run");
     let anonymous = swarmr(
         manager,
         "service update -d --volume-backup /cache:to=offsite web",

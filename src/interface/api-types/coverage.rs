@@ -79,6 +79,14 @@ impl Coverage {
         self.last_backup.is_none() && !self.disposable
     }
 
+    /// Returns whether a service writes it to a node's disk, and it has neither a policy nor the setting `off`.
+    pub const fn needs_policy(&self) -> bool {
+        self.lacks_backup()
+            && self.backups.is_none()
+            && !self.services.is_empty()
+            && !matches!(self.kind, DataKind::ExternalVolume | DataKind::Image)
+    }
+
     /// Returns how to get it backed up, or to mark it as disposable.
     pub fn advice(&self) -> String {
         let name = &self.name;

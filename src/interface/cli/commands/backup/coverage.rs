@@ -46,17 +46,21 @@ pub(in crate::commands) async fn mounts(context: &Context) -> Result<Vec<Coverag
     Ok(select(context, context.client.mount_coverage().await?))
 }
 
-/// Names everything in scope that has no backup.
-pub(super) async fn warn_of_gaps(context: &Context) -> Result<(), Failure> {
+/// Names everything in scope that has no backup, and fails for the data that needs a decision.
+pub(super) async fn check(context: &Context) -> Result<(), Failure> {
+    let mut failures = Vec::new();
     for row in select(context, context.client.coverage().await?) {
-        if row.lacks_backup() {
-            context.say(&format!(
-                "warning: {row} is not backed up: {}",
-                row.advice()
-            ));
+        if !row.lacks_backup() {
+            continue;
+        }
+        let message = format!("{row} is not backed up: {}", row.advice());
+        if row.needs_policy() {
+            failures.push(Failure::error(message));
+        } else {
+            context.say(&format!("warning: {message}"));
         }
     }
-    Ok(())
+    Failure::join(failures)
 }
 
 fn select(context: &Context, mut rows: Vec<Coverage>) -> Vec<Coverage> {

@@ -21,7 +21,8 @@ const HINT: &str =
 #[derive(Debug, Args)]
 #[command(
     after_help = "Exits with 0 only if every backup began after the request and succeeded. The cluster \
-    keeps retrying one that has failed."
+    keeps retrying one that has failed. Without VOLUME, all data that services write to the nodes must \
+    also have a policy, or the setting off."
 )]
 pub(crate) struct RunArgs {
     /// Volume names [default: the cluster state, and all volumes with a backup policy]
@@ -140,7 +141,7 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<(), Failure
         }
     }
     if args.volumes.is_empty() && !args.wait.detach {
-        failures.extend(coverage::warn_of_gaps(context).await.err());
+        failures.extend(coverage::check(context).await.err());
     }
     Failure::join(failures)
 }
