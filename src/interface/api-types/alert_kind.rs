@@ -100,6 +100,8 @@ kinds! {
         "A bound volume has disappeared from its node, its node was removed, or a restored state binds an outdated copy."
     VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0
         "A replica moved to another node and started without the data of its local volume."
+    VOLUME_PURGED    "volume-purged"    Warning  0      0
+        "A node that is low on disk space has purged the content that a restore replaced, so the restore cannot be undone."
     REPLICA_FAILING  "replica-failing"  Warning  60     30
         "A volume's replica cannot be updated, or its replication policy cannot take effect. The alert includes the reason."
     REPLICA_OVERDUE  "replica-overdue"  Warning  0      30

@@ -1,6 +1,6 @@
 //! Warnings in the status report: conditions that are not yet problems.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::cluster::changed_raft_settings;
 use swarmr_api_types::status::StatusReport;
@@ -8,10 +8,12 @@ use swarmr_protocol::status::Consensus;
 use swarmr_spec::extension::Connections;
 use swarmr_spec::{Availability, Nanos};
 use swarmr_state::objects::level::Release;
+use swarmr_state::objects::volume::DeletionReason;
 use swarmr_state::{ClusterVersion, Service, State};
 
 use super::alerts::{
-    BACKUP_OLD, MANAGERS_MISSING, NETWORK_FULL, SERVICE_FLAPPING, VERSIONS_DIFFER, WEBHOOK_FAILING,
+    BACKUP_OLD, MANAGERS_MISSING, NETWORK_FULL, SERVICE_FLAPPING, VERSIONS_DIFFER, VOLUME_PURGED,
+    WEBHOOK_FAILING,
 };
 use super::name;
 
@@ -50,6 +52,7 @@ pub(super) fn add_cluster_warnings(
     warn_of_full_networks(state, report);
     warn_of_missing_managers(state, report);
     warn_of_old_backup(state, report);
+    warn_of_purged_volumes(state, report);
     warn_of_raft_settings(state, report);
     for webhook in state
         .webhooks()
@@ -64,6 +67,30 @@ pub(super) fn add_cluster_warnings(
             "check it with swarmr webhook test {name}; pending events are sent once it responds"
         );
         report.warning(WEBHOOK_FAILING, name, &what, &next);
+    }
+}
+
+/// Reports replaced content that a node has purged early, for as long as it would have kept it.
+fn warn_of_purged_volumes(state: &State, report: &mut StatusReport) {
+    let Some(retention) = state.cluster().map(|it| it.spec.volume_retention()) else {
+        return;
+    };
+    let now = report.at;
+    for node in state.nodes() {
+        let evicted = node.description.deleted_volumes.evicted.iter();
+        let volumes: BTreeSet<&str> = evicted
+            .filter(|it| it.reason == DeletionReason::Replaced && now - it.deleted_at < retention)
+            .map(|it| it.name.as_str())
+            .collect();
+        if !volumes.is_empty() {
+            let what = format!(
+                "node {} was low on disk space, and has purged the content that a restore replaced in volume {}",
+                name(node),
+                Vec::from_iter(volumes).join(", ")
+            );
+            let next = "only a backup can bring it back; free space on that node";
+            report.warning(VOLUME_PURGED, name(node), &what, next);
+        }
     }
 }
 
