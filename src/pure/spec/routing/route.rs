@@ -167,9 +167,22 @@ impl HttpRoute {
         }
     }
 
-    /// Returns whether HTTP requests are redirected to HTTPS. With the cluster's CA they are not by
-    /// default, because clients do not trust it until it is installed.
+    /// Returns whether HTTP requests are redirected to HTTPS.
     pub fn redirects(&self) -> bool {
+        self.redirects_for_password() || self.redirects_for_certificate()
+    }
+
+    /// Returns whether the redirect keeps a password from crossing the network in the clear.
+    pub fn redirects_for_password(&self) -> bool {
+        self.basic_auth.is_some()
+            && self.redirect != Some(false)
+            && self.certificate_source().is_some()
+            && self.host().rsplit('.').next() != Some("localhost")
+    }
+
+    /// Returns whether the route would redirect without a password. With the cluster's CA it does not by
+    /// default, because clients do not trust that until it is installed. `apply` calls this.
+    pub fn redirects_for_certificate(&self) -> bool {
         self.certificate_source().is_some_and(|source| {
             let is_trusted = source != CertificateSource::Cluster;
             self.redirect.unwrap_or(is_trusted)

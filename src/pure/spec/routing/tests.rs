@@ -12,6 +12,19 @@ fn route(text: &str) -> HttpRoute {
 }
 
 #[test]
+fn a_route_with_a_password_redirects_to_https() {
+    for (text, redirects) in [
+        ("a.test=80", false),
+        ("a.test=80,basic-auth=users", true),
+        ("a.test=80,basic-auth=users,redirect=false", false),
+        ("a.test=80,basic-auth=users,tls=off", false),
+        ("a.localhost=80,basic-auth=users", false),
+    ] {
+        assert_eq!(route(text).redirects(), redirects, "{text}");
+    }
+}
+
+#[test]
 fn an_exact_path_keeps_its_slash_and_has_an_address_of_its_own() {
     for (text, address) in [
         ("a.test/x/=80,exact", "a.test/x/$"),

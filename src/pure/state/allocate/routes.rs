@@ -359,7 +359,10 @@ fn differing_option(a: &HttpRoute, b: &HttpRoute) -> Option<&'static str> {
         ("timeout", a.timeout() == b.timeout()),
         ("idle-timeout", a.idle_timeout() == b.idle_timeout()),
         ("max-body", a.max_body_bytes == b.max_body_bytes),
-        ("redirect", a.redirects() == b.redirects()),
+        (
+            "redirect",
+            a.redirects_for_certificate() == b.redirects_for_certificate(),
+        ),
         ("request-header", a.request_headers == b.request_headers),
         ("response-header", a.response_headers == b.response_headers),
         ("hsts", a.hsts == b.hsts),

@@ -38,8 +38,10 @@ pub(super) fn text(payload: &SecretPayload) -> String {
 /// Returns the route without its targets. `auth` is its authentication service, if that was found.
 pub(super) fn options(route: &HttpRoute, auth: Option<Target>, secrets: &Secrets<'_>) -> Route {
     let host = route.host();
-    // By default, clients are not sent to HTTPS before it works.
-    let may_redirect = route.redirect == Some(true) || secrets.certified.contains(&*host);
+    // By default, clients are not sent to HTTPS before it works, unless they would send a password.
+    let may_redirect = route.redirect == Some(true)
+        || route.redirects_for_password()
+        || secrets.certified.contains(&*host);
     let mut allow = route.allow.clone();
     allow.sort();
     Route {

@@ -120,6 +120,12 @@ fn missing_password_secret_denies_all_requests() {
 }
 
 #[test]
+fn no_password_is_requested_over_http_before_the_certificate_exists() {
+    let assignment = routed(&["shop.example.com=80,basic-auth=users"]);
+    assert!(routes(&assignment)[0].redirect);
+}
+
+#[test]
 fn further_options_reach_the_proxy() {
     let mut assignment = routed(&[
         "a.test=80,request-header=A:1,remove-response-header=Server,hsts=1h,compress,rate-limit=5/m",
