@@ -13,7 +13,7 @@ use super::auth::Resource;
 use super::exchange::ResponseOptions;
 use super::forwarded::Origin;
 use super::redirect::{self, Requested, with_query};
-use super::{Exchange, compress, headers};
+use super::{Exchange, compress, headers, ui_cookies};
 use crate::access_log::Entry;
 use crate::host::Host;
 use crate::limits::MAX_HEADERS;
@@ -117,6 +117,7 @@ pub(super) fn admit(
         None => None,
     };
 
+    ui_cookies::remove(head.uri.path(), &mut head.headers);
     if let Some(path) = path.for_backend(&route.prefix, route.strip_prefix) {
         let target = with_query(path, &head.uri);
         head.uri = target.try_into().map_err(|_| Refusal::BAD_PATH)?;

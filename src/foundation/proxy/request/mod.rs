@@ -9,6 +9,7 @@ mod forward;
 pub(crate) mod forwarded;
 mod headers;
 mod redirect;
+mod ui_cookies;
 mod upload;
 
 use std::convert::Infallible;

@@ -1,5 +1,5 @@
 //! Session cookies. They are restricted to the web UI's path, hidden from scripts, and not sent with
-//! cross-site requests.
+//! cross-site requests. The proxy keeps them from routed services by that path and the prefix `swarmr-`.
 
 use hyper::Response;
 use hyper::header::{HeaderValue, SET_COOKIE};
