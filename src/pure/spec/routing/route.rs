@@ -63,7 +63,7 @@ pub struct HttpRoute {
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub tls: RouteTls,
     /// Redirects HTTP requests to HTTPS once a certificate exists. By default, routes with a
-    /// certificate from ACME or from a secret do.
+    /// certificate from ACME or from a secret do, and those with `BasicAuth` do from the start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
