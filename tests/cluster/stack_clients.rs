@@ -94,6 +94,7 @@ fn a_running_stack_is_given_to_a_client_that_reaches_no_other() {
     for (command, code) in [
         ("stack deploy --build shop-eu", 5),
         ("stack deploy --build new", 5),
+        ("service update -d --publish-add 8080:80 shop_web", 4),
         ("service rm shop-eu_web", 3),
         ("secret inspect shop-eu_key", 3),
         ("volume inspect shop-eu_data", 3),

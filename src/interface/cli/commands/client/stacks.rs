@@ -9,7 +9,7 @@ use swarmr_api_types::host_of;
 use swarmr_client::{Client, api};
 use swarmr_spec::Availability;
 use swarmr_spec::build::{BUILDER_LABEL, BuilderScope};
-use swarmr_spec::namespace::{DEFAULT, NamespaceRoles, NamespaceSpec, has_prefix};
+use swarmr_spec::namespace::{DEFAULT, NamespaceRoles, NamespaceSpec, Quota, has_prefix};
 use swarmr_spec::remote::{ClientRole, RemoteApi};
 use tokio::time::{sleep, timeout};
 
@@ -102,14 +102,24 @@ async fn create_namespaces(
         roles.0.insert(namespace, ClientRole::Operator);
     }
     for name in roles.0.keys().filter(|name| !exists(name)) {
+        // A published port is open on every node, whatever their input rules say.
+        let own = specs().filter(|spec| has_prefix(name, &spec.name));
+        let ports: u64 = own.map(|spec| spec.ports().len() as u64).sum();
         let spec = NamespaceSpec {
             name: name.clone(),
             adopt: true,
+            quota: Quota {
+                published_ports: Some(ports),
+                ..Quota::default()
+            },
             ..NamespaceSpec::default()
         };
         let request = api::namespaces::create().json(&spec);
         context.client.execute(request).await?;
-        context.say(&format!("Created namespace {name}."));
+        context.say(&format!(
+            "Created namespace {name}, with a quota of {ports} published ports. \
+             \"swarmr namespace update {name} --quota ports=N\" changes that."
+        ));
     }
     Ok(roles)
 }
