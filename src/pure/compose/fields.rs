@@ -54,6 +54,12 @@ impl<'a> Fields<'a> {
         self.findings.warn(self.place(), &self.at, message);
     }
 
+    /// See [`Findings::warn_of_kind`].
+    pub(crate) fn warn_of_kind(&self, kind: &str, message: impl Into<String>) {
+        self.findings
+            .warn_of_kind(self.place(), &self.at, kind, None, message);
+    }
+
     fn invalid_value(&self, key: &str, node: &Node, allowed: impl Display) {
         let message = format!("expected {allowed}, got {}", node.kind());
         self.findings
@@ -292,8 +298,10 @@ impl<'a> Fields<'a> {
         for (key, reason) in keys {
             if let Some(node) = self.take(key) {
                 let message = format!("ignored: {reason}");
+                let at = path(&self.at, key);
+                let kind = format!("{key}: {message}");
                 self.findings
-                    .warn(&node.place, &path(&self.at, key), message);
+                    .warn_of_kind(&node.place, &at, &kind, None, message);
             }
         }
     }

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::fmt;
 
+use swarmr_spec::summary::{FEW_SUBJECTS, Summary};
+
 use crate::advice::advice_with_keys;
 use crate::node::Place;
 
@@ -16,6 +18,10 @@ pub struct Finding {
     /// The valid keys, if this reports an unknown one.
     pub known: Vec<&'static str>,
     pub is_error: bool,
+    /// Warnings of one kind share a line. By default, those with the same message are of one kind.
+    kind: Option<String>,
+    /// What that line calls this warning. By default it is the key, and only a few are listed.
+    subject: Option<String>,
 }
 
 /// Maximum number of valid keys listed in a message.
@@ -29,8 +35,25 @@ impl Finding {
             message: advice_with_keys(&message),
             known: Vec::new(),
             is_error: true,
+            kind: None,
+            subject: None,
         }
     }
+}
+
+/// Returns one line for each kind of the findings.
+pub fn summarize<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Vec<String> {
+    let mut summary = Summary::default();
+    for finding in findings {
+        let kind = finding.kind.as_ref().unwrap_or(&finding.message);
+        let (subject, max_listed) = match &finding.subject {
+            Some(subject) => (subject.clone(), MAX_FINDINGS),
+            None if finding.key.is_empty() => (finding.place.to_string(), FEW_SUBJECTS),
+            None => (finding.key.clone(), FEW_SUBJECTS),
+        };
+        summary.add(kind, &subject, finding.to_string(), max_listed);
+    }
+    summary.lines()
 }
 
 impl fmt::Display for Finding {
@@ -67,6 +90,24 @@ impl Findings {
     pub fn warn(&self, place: &Place, key: &str, message: impl Into<String>) {
         self.add(Finding {
             is_error: false,
+            ..Finding::new(place, key, message.into())
+        });
+    }
+
+    /// Like [`Self::warn`], if the message varies within its `kind`, or is also that of another kind.
+    /// The line of the kind lists every `subject`.
+    pub fn warn_of_kind(
+        &self,
+        place: &Place,
+        key: &str,
+        kind: &str,
+        subject: Option<&str>,
+        message: impl Into<String>,
+    ) {
+        self.add(Finding {
+            is_error: false,
+            kind: Some(kind.to_owned()),
+            subject: subject.map(str::to_owned),
             ..Finding::new(place, key, message.into())
         });
     }

@@ -42,7 +42,7 @@ pub use convert::{
 };
 pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork};
 pub use file_set::{Content, Files};
-pub use finding::Finding;
+pub use finding::{Finding, summarize};
 pub use forms::{Folder, is_remote_context};
 pub use load::Request;
 pub use recover::recover_variables;

@@ -35,7 +35,7 @@ impl Expanded {
             let message = format!(
                 "the variable {name} is not set and expands to nothing; write $$ for a dollar sign"
             );
-            findings.warn(position, key, message);
+            findings.warn_of_kind(position, key, "unset variable", Some(name), message);
         }
     }
 }

@@ -59,6 +59,7 @@ pub mod semantics;
 pub mod service;
 pub mod shell;
 pub mod subnet6;
+pub mod summary;
 pub mod taint;
 pub mod template;
 pub mod text_file;

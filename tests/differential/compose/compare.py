@@ -111,7 +111,8 @@ def compare_printed(programs: Programs, case: Case, directory: Path, ours: Outpu
 
 def compare_warnings(remaining: Json, theirs: Output, ours: Output, result: Result) -> None:
     unset = set(re.findall(r'The \\"(\w+)\\" variable is not set', theirs.stderr))
-    reported = set(re.findall(r"the variable (\w+) is not set", ours.stderr))
+    lines = re.findall(r"the variable (\w+) is not set.*?(?:\(likewise (.*)\))?$", ours.stderr, re.MULTILINE)
+    reported = {name for first, others in lines for name in (first, *others.split(", ")) if name}
     if unset != reported:
         result.differences["unset variables"] = f"Compose reports {unset}, swarmr reports {reported}"
     warnings = [line for line in ours.stderr.splitlines() if " is not set" not in line]

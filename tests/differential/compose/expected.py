@@ -183,7 +183,8 @@ def payload(keys: Json, variables: Mapping[str, str]) -> Json:
 
 def service(name: str, keys: Json, defined: Json, enabled: set[str]) -> Json:
     deploy = keys.get("deploy", {})
-    keys.pop("profiles", None)
+    # These mean nothing to a container, and get no warning.
+    take(keys, profiles="profiles", attach="attach", develop="develop")
     labels = deploy.pop("labels", {}) | NAMESPACE | {"com.docker.stack.image": keys.get("image", "")}
     ports, addresses = published_ports(keys)
     requests, devices, cdi = device_requests(keys, deploy)
@@ -302,6 +303,7 @@ def published_ports(keys: Json) -> tuple[list[Json], list[Json]]:
     ports: dict[tuple[Any, ...], Json] = {}
     addresses: dict[tuple[Any, ...], list[str | None]] = {}
     for entry in keys.get("ports", []):
+        entry.pop("app_protocol", None)
         port = take(entry, TargetPort="target", PublishMode="mode", Name="name")
         port |= {
             "Protocol": entry.pop("protocol").lower(),

@@ -26,6 +26,7 @@ use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Labels, STACK_LABEL};
+use swarmr_spec::summary::Summary;
 use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, ServiceId, ServiceSpec, Timestamp};
 use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::files::payload_digest;
@@ -90,6 +91,7 @@ pub struct Planner<'a> {
     /// The services of inactive profiles, which stay as they are.
     disabled: BTreeSet<String>,
     preview: ReleasePlan,
+    service_warnings: Summary,
     effects: Vec<Op>,
     removals: Vec<StackObject>,
     /// The names of old generations of the secrets and configs that get a new one.
@@ -124,6 +126,7 @@ impl<'a> Planner<'a> {
             skipped: BTreeSet::new(),
             disabled: BTreeSet::new(),
             preview: ReleasePlan::default(),
+            service_warnings: Summary::default(),
             effects: Vec::new(),
             removals: Vec::new(),
             old_generations: BTreeMap::new(),
@@ -311,6 +314,7 @@ impl<'a> Planner<'a> {
 
     fn finish(mut self, origin: ReleaseOrigin) -> Planned {
         self.plan_running_migrations();
+        self.preview.warnings.extend(self.service_warnings.lines());
         // What gives up a name, a port or room in a quota goes before what may need it.
         self.effects.sort_by_key(|op| match op {
             Op::DeleteTask { .. } => 0,

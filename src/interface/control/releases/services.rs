@@ -6,6 +6,7 @@ use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::compare::{comparable, summarize_changes};
 use swarmr_compose::order::{dependencies_first, volume_owners_first};
 use swarmr_compose::same;
+use swarmr_spec::summary::FEW_SUBJECTS;
 use swarmr_spec::{ServiceId, ServiceSpec, validate};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::{Feature, Op, RegistryAuth, Service};
@@ -192,9 +193,11 @@ impl Planner<'_> {
                 .filter(|it| !is_created(it)),
         );
         warnings.extend(volumes::warnings(self.state, id, &spec));
-        self.preview
-            .warnings
-            .extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
+        for warning in &warnings {
+            let text = format!("{}: {warning}", spec.name);
+            self.service_warnings
+                .add(warning, &spec.name, text, FEW_SUBJECTS);
+        }
         Ok(spec)
     }
 }

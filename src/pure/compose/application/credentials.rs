@@ -283,7 +283,14 @@ impl Separation<'_> {
                         // The usual cause is a copy of production's file that is not finished.
                         if same.get(&name) == Some(&value) && has_credential(&name, &value) {
                             let message = "it has the same value as in production";
-                            self.findings.warn(&self.start_of(&own), &name, message);
+                            let place = self.start_of(&own);
+                            self.findings.warn_of_kind(
+                                &place,
+                                &name,
+                                message,
+                                Some(&name),
+                                message,
+                            );
                         }
                         overridden.insert(name);
                     }

@@ -66,8 +66,6 @@ pub(super) const BUILD_SECRET: Keys = &[
     ("mode", "set it in the Dockerfile's --mount"),
 ];
 
-pub(super) const PORT: Keys = &[("app_protocol", "swarmr does not use it")];
-
 pub(super) const ATTACHMENT: Keys = &[
     ("ipv4_address", ASSIGNED_ADDRESSES),
     ("ipv6_address", ASSIGNED_ADDRESSES),
@@ -98,7 +96,6 @@ pub(super) const ALL: &[(&str, Keys)] = &[
     ("A service's `x-swarmr`", EXTENSION),
     ("`build`", BUILD),
     ("`build.secrets`", BUILD_SECRET),
-    ("`ports`", PORT),
     ("A service's `networks`", ATTACHMENT),
     ("`ipam`", IPAM),
     ("`ipam.config`", SUBNET),

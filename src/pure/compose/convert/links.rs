@@ -75,9 +75,8 @@ fn take_links(
                 continue;
             };
             if !awaited.contains(&scope.scoped(name)) {
-                fields.warn(format!(
-                    "links: {name} is not started first: add it to depends_on"
-                ));
+                let message = format!("links: {name} is not started first: add it to depends_on");
+                fields.warn_of_kind("link without a dependency", message);
             }
             if !alias.is_empty() && alias != name {
                 let alias = alias.to_owned();

@@ -19,8 +19,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     let explicit_name = fields.text("name");
     let mut driver = fields.text("driver").unwrap_or_else(|| OVERLAY.to_owned());
     if driver == "bridge" {
-        let message = "the bridge driver is limited to one host: using an overlay network instead";
-        scope.findings.warn(fields.place(), fields.at(), message);
+        // It is Compose's default, and an overlay is the same across hosts.
         OVERLAY.clone_into(&mut driver);
     }
     let network = StackNetwork {
@@ -136,10 +135,11 @@ pub(super) fn add_container_name(
             ));
             return;
         } else if defined.any(|network| network.external && network.spec.name == *target) {
-            fields.warn(format!(
+            let message = format!(
                 "container_name: ignored on the external network {target}: add {name} to the \
                  service's aliases there"
-            ));
+            );
+            fields.warn_of_kind("container_name on an external network", message);
         } else {
             attachment.aliases.push(name.clone());
         }

@@ -9,7 +9,6 @@ use swarmr_spec::extension::{PortExtension, overlap};
 use swarmr_spec::parse::PortRequest;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 
-use super::ignored;
 use crate::fields::Fields;
 
 /// Publishes the service's `ports`, in the order of Docker's client.
@@ -98,7 +97,8 @@ fn port(mut fields: Fields<'_>) -> PortRequest {
         host_ips: host_ip.into_iter().collect(),
         ..PortExtension::about(&port)
     };
-    fields.warn_ignored(ignored::PORT);
+    // It is only a hint for tools.
+    drop(fields.take("app_protocol"));
     fields.end();
     PortRequest { port, extension }
 }

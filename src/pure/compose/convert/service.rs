@@ -18,21 +18,19 @@ use crate::node::{Node, Value};
 /// Keys that do not apply in a cluster, and that can be ignored without affecting the container.
 pub(super) const HARMLESS_KEYS: [&str; 3] = ["attach", "develop", "expose"];
 
-/// Consumes the `HARMLESS_KEYS` keys of all services, and reports them in a single warning.
+/// Consumes the `HARMLESS_KEYS` of all services. Only `expose` gets a warning, because `swarmr deploy`
+/// would use it.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
-    let mut keys = BTreeSet::new();
-    let mut first = None;
+    let mut exposed = None;
     for (_, fields) in services {
         for key in HARMLESS_KEYS {
-            if let Some(node) = fields.take(key) {
-                keys.insert(key);
-                first.get_or_insert(node.place);
+            if let Some(node) = fields.take(key).filter(|_| key == "expose") {
+                exposed.get_or_insert(node.place);
             }
         }
     }
-    if let Some(place) = first {
-        let keys = Vec::from_iter(keys).join(", ");
-        findings.warn(&place, "", format!("ignored in a cluster: {keys}"));
+    if let Some(place) = exposed {
+        findings.warn(&place, "", "ignored in a cluster: expose");
     }
 }
 
@@ -145,7 +143,8 @@ impl ConvertedService<'_> {
             }
         }
         for warning in warnings(&with_placeholder_files) {
-            source(&warning).fields.warn(warning.to_string());
+            let fields = &source(&warning).fields;
+            fields.warn_of_kind(&warning.allowed, warning.to_string());
         }
         members.into_iter().for_each(|member| member.fields.end());
         self.fields.end();

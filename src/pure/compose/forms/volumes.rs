@@ -9,7 +9,7 @@ const PROPAGATIONS: [&str; 6] = [
     "rprivate", "private", "rshared", "shared", "rslave", "slave",
 ];
 /// Volume options that are ignored with a warning. `nocopy` is ignored only on bind mounts.
-const IGNORED: [&str; 6] = ["z", "Z", "cached", "delegated", "consistent", "nocopy"];
+const IGNORED: [&str; 3] = ["z", "Z", "nocopy"];
 
 pub(super) fn normalize(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) {
     let Value::List(items) = &mut node.value else {
@@ -130,9 +130,14 @@ fn short(
             _ if is_propagation && is_path => {
                 settings = Some(group("bind", entry("propagation", option)))
             }
+            // These are for macOS.
+            "cached" | "delegated" | "consistent" => {}
+            // The engine labels its own volumes for SELinux.
+            "z" | "Z" if !is_path => {}
             _ if is_propagation || IGNORED.contains(&option) => {
                 let message = format!("option {option} of volume {text:?} is ignored");
-                findings.warn(&node.place, at, message);
+                let kind = format!("volume option {}", option.to_ascii_lowercase());
+                findings.warn_of_kind(&node.place, at, &kind, None, message);
             }
             _ => {
                 return Err(format!(

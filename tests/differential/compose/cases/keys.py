@@ -260,6 +260,9 @@ OTHER = lines(r"""
     ports: [22:22]
     ports: [{target: 80, published: ""}]
     ports: [{target: 80, published: 80, host_ip: "::1"}]
+    ports: [{target: 80, app_protocol: http}]
+    attach: "true" ;; develop: {watch: [{path: ., action: rebuild}]}
+    volumes: ['/a:/a:cached']
     restart: no
     scale: 2
     scale: "2" ;; deploy: {replicas: 2}
@@ -282,7 +285,6 @@ OTHER = lines(r"""
 # swarmr must name each of these in a warning.
 IGNORED = lines("""
     attach: false ;; container_name: one ;; expose: [80, 90-91/udp]
-    attach: "true" ;; develop: {watch: [{path: ., action: rebuild}]}
     cpu_count: 2 ;; cpu_percent: 50
     cpu_count: "2" ;; cpu_percent: "50" ;; develop:
     credential_spec: {file: spec.json}
@@ -294,7 +296,6 @@ IGNORED = lines("""
     network_mode: container:other
     networks: {front: {ipv4_address: 192.0.2.5, ipv6_address: "2001:db8::5", link_local_ips: [169.254.0.5]}}
     networks: {front: {mac_address: "02:00:00:00:00:01", interface_name: eth5, priority: 10, gw_priority: 1}}
-    ports: [{target: 80, app_protocol: http}]
     pre_start: [{command: c}]
     provider: {type: cloud}
     pull_policy: always
@@ -386,7 +387,6 @@ WARNED = lines("""
     devices: ["/dev/a:/dev/x", "/dev/b:/dev/x"]
     configs: [site, {source: motd, target: /site}]
     volumes: ['/a:/x', '/b:/x']
-    volumes: ['/a:/a:cached']
     volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 1777}}]
     secrets: [{source: key, mode: 440}]
 """)
@@ -498,7 +498,7 @@ def cases() -> list[Case]:
         with_keys("pull_policy: refresh\npull_refresh_after: 1h").differs(IGNORED_KEYS, "warning"),
         with_top_level("models: {it: {model: ai/small}}", "models: [it]").differs(IGNORED_KEYS, "warning"),
         with_top_level("models: {it: {model: ai/small}}", "models: {it: {model_var: M}}"),
-        with_top_level("networks: {it: {driver: bridge}}").differs(SWARM_RULES, "Driver", "warning"),
+        with_top_level("networks: {it: {driver: bridge}}").differs(SWARM_RULES, "Driver"),
         with_top_level("networks: {it: {enable_ipv4: false}}").differs(STRICTER, "refused"),
         with_top_level("secrets: {it: {file: missing}}").differs(STRICTER, "refused"),
         with_top_level("secrets: {it: {environment: UNSET}}").differs(STRICTER, "refused"),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_client::deploy::{DeployMode, files_of};
-use swarmr_compose::{Finding, Stack, StackBuild};
+use swarmr_compose::{Finding, Stack, StackBuild, summarize};
 use swarmr_spec::image::familiar;
 use swarmr_spec::policy::RestartCondition;
 
@@ -147,7 +147,7 @@ pub(super) fn skip(context: &Context, stack: &mut Stack, mode: DeployMode) -> Re
 
 fn report_findings(context: &Context, builds: &[StackBuild]) -> Result<(), Failure> {
     let findings = builds.iter().flat_map(|it| &it.findings);
-    for warning in findings.clone().filter(|it| !it.is_error) {
+    for warning in summarize(findings.clone().filter(|it| !it.is_error)) {
         context.say(&format!("warning: {warning}"));
     }
     let errors = findings.filter(|it| it.is_error).map(Finding::to_string);

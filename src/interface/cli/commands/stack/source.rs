@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::Args;
-use swarmr_compose::{Content, Files, Finding, Folder, Outcome, Request, Stack, Variables};
+use swarmr_compose::{Content, Files, Folder, Outcome, Request, Stack, Variables, summarize};
 use swarmr_spec::release::ReleaseSource;
 
 use crate::connect::context::Context;
@@ -64,7 +64,7 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
         let stack = source.load_with(context, swarmr_compose::convert)?;
         // Even the errors among these are warnings, because the files can be deployed without a build.
         let findings = stack.builds.iter().flat_map(|build| &build.findings);
-        findings.for_each(|finding| context.warn(finding));
+        context.warn(&summarize(findings));
         if args.quiet {
             return Ok(());
         }
@@ -216,12 +216,14 @@ pub(crate) fn no_compose_file() -> Failure {
 
 /// Receives warnings.
 pub(crate) trait WarningSink {
-    fn warn(&self, warning: &Finding);
+    fn warn(&self, warnings: &[String]);
 }
 
 impl WarningSink for Context {
-    fn warn(&self, warning: &Finding) {
-        self.say(&format!("warning: {warning}"));
+    fn warn(&self, warnings: &[String]) {
+        for warning in warnings {
+            self.say(&format!("warning: {warning}"));
+        }
     }
 }
 
@@ -229,7 +231,7 @@ impl WarningSink for Context {
 pub(crate) struct IgnoreWarnings;
 
 impl WarningSink for IgnoreWarnings {
-    fn warn(&self, _: &Finding) {}
+    fn warn(&self, _: &[String]) {}
 }
 
 /// A request, and the files that were read for it. Each is read once, because it may be a pipe.
@@ -263,13 +265,13 @@ impl Source {
             match load(&self.request, &self.files) {
                 Outcome::Wants(paths) => read_all(paths, &mut self.files),
                 Outcome::Made(value, warnings) => {
-                    warnings.iter().for_each(|warning| sink.warn(warning));
+                    sink.warn(&summarize(&warnings));
                     return Ok(value);
                 }
                 Outcome::Refused(findings) => {
                     let (errors, warnings): (Vec<_>, Vec<_>) =
                         findings.into_iter().partition(|it| it.is_error);
-                    warnings.iter().for_each(|warning| sink.warn(warning));
+                    sink.warn(&summarize(&warnings));
                     let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
                     return Err(Failure::usage(SafeText::join(errors, "\n")));
                 }

@@ -14,6 +14,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::remote::ClientRole;
+use swarmr_spec::summary::{FEW_SUBJECTS, Summary};
 use swarmr_spec::{ConfigSpec, SecretSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
 use swarmr_state::{Op, Reply, State};
@@ -76,17 +77,23 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
             }
             let mut lookups = Vec::new();
             for (_, spec) in commit.written_services() {
-                lookups.push(mounts::missing(api, spec));
+                lookups.push(mounts::check(api, spec));
             }
             let missing: Vec<_> = futures::stream::iter(lookups)
                 .buffered(CONCURRENCY)
                 .collect()
                 .await;
+            let mut summary = Summary::default();
             for ((_, spec), warnings) in commit.written_services().zip(missing) {
-                preview
-                    .warnings
-                    .extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
+                for warning in warnings {
+                    let text = format!("{}: {}", spec.name, warning.text);
+                    match &warning.missing_path {
+                        Some(path) => summary.add("missing source", path, text, usize::MAX),
+                        None => summary.add(&warning.text, &spec.name, text, FEW_SUBJECTS),
+                    }
+                }
             }
+            preview.warnings.extend(summary.lines());
         }
         // Viewers may preview what they cannot deploy.
         Err(WriteError::Forbidden(_)) if api.caller.role() < ClientRole::Operator => {}

@@ -22,11 +22,24 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// Maximum number of nodes that a warning names.
 const MAX_LISTED: usize = 5;
 
-/// The warnings about a service's bind mounts.
+pub(crate) struct MountWarning {
+    pub(crate) text: String,
+    /// Set if it is about a source that nodes lack.
+    pub(crate) missing_path: Option<String>,
+}
+
+/// The texts of the warnings about a service's bind mounts.
 pub(crate) fn missing<'a>(
     api: &'a Api,
     spec: &ServiceSpec,
 ) -> impl Future<Output = Vec<String>> + use<'a> {
+    check(api, spec).map(|warnings| Vec::from_iter(warnings.into_iter().map(|it| it.text)))
+}
+
+pub(crate) fn check<'a>(
+    api: &'a Api,
+    spec: &ServiceSpec,
+) -> impl Future<Output = Vec<MountWarning>> + use<'a> {
     // A client of a namespace learns nothing about the hosts' file systems.
     let sources = match api.caller.namespaces() {
         Some(_) => Vec::new(),
@@ -38,9 +51,13 @@ pub(crate) fn missing<'a>(
         .filter(|node| !sources.is_empty() && may_run(spec, node));
     let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
     let is_alongside_swarm = api.control.is_alongside_swarm();
-    let mut warnings: Vec<String> = spec
+    let mut warnings: Vec<MountWarning> = spec
         .containers()
         .flat_map(|it| bare_engine_warnings(&it.spec.mounts, is_alongside_swarm))
+        .map(|text| MountWarning {
+            text,
+            missing_path: None,
+        })
         .collect();
     check_nodes(api, sources, nodes).map(move |missing| {
         warnings.extend(missing);
@@ -73,7 +90,7 @@ fn bare_engine_warnings(mounts: &[Mount], is_alongside_swarm: bool) -> Vec<Strin
     warnings.collect()
 }
 
-async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<String> {
+async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<MountWarning> {
     let queries = futures::stream::iter(nodes).map(|node| {
         let sources = sources.clone();
         async move {
@@ -94,12 +111,13 @@ async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> 
     let _ = timeout(DEADLINE, all).await;
     let missing_by_path = missing_by_path.into_iter();
     missing_by_path
-        .map(|(path, nodes)| {
-            format!(
+        .map(|(path, nodes)| MountWarning {
+            text: format!(
                 "bind mount source {path} does not exist on {}: tasks scheduled there will be rejected; create it, or \
-             exclude those nodes with a constraint",
+                 exclude those nodes with a constraint",
                 list(nodes)
-            )
+            ),
+            missing_path: Some(path),
         })
         .collect()
 }

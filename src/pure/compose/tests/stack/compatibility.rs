@@ -261,10 +261,7 @@ fn a_service_whose_completion_is_awaited_runs_once() {
 fn harmless_keys_share_one_warning() {
     let compose = format!("{SERVICE}expose: [1]\n  b: {{image: b, expose: [2], attach: false}}");
     let (_, findings) = load(&[("c.yml", compose)], &[]);
-    assert_eq!(
-        findings,
-        "warning: c.yml:4: ignored in a cluster: attach, expose\n"
-    );
+    assert_eq!(findings, "warning: c.yml:4: ignored in a cluster: expose\n");
 }
 
 #[test]

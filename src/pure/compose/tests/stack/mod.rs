@@ -12,6 +12,7 @@ mod pods;
 mod properties;
 mod protection;
 mod routes;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
