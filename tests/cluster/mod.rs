@@ -40,6 +40,7 @@ mod peer_permissions;
 mod project_commands;
 mod quorum;
 pub(crate) mod random;
+mod readiness;
 mod reads;
 mod refusal;
 mod registries;

@@ -194,6 +194,11 @@ fn networking_state_format_is_compatible_with_releases() {
     let mut spec = assignment.specs[0].clone();
     spec.is_awaited = true;
     check_sample(&mut group, "awaited-spec", &spec);
+    service.reaches_starting = true;
+    check_sample(&mut group, "service-that-reaches-starting-tasks", &service);
+    let mut assigned = assignment.tasks[0].clone();
+    assigned.may_recover = true;
+    check_sample(&mut group, "task-that-may-recover", &assigned);
     group.finish();
 }
 

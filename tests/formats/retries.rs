@@ -33,6 +33,7 @@ fn retry_format_is_compatible_with_releases() {
             devices: Vec::new(),
             delay: Some(delay),
             pod: None,
+            may_recover: false,
         };
         check_sample(&mut group, name, &assigned);
     }

@@ -22,7 +22,7 @@ use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_runtime::disruption::{Disruption, RunningContainer};
 use swarmr_runtime::images::{ImageConfig, PullEvent};
 use swarmr_runtime::listening::listened_ports;
-use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
+use swarmr_runtime::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use swarmr_runtime::traffic::TrafficWatch;
 use swarmr_runtime::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
@@ -267,6 +267,10 @@ impl Runtime for Docker {
         spawn_blocking(move || logs::bytes_in(&directory))
             .await
             .unwrap_or(0)
+    }
+
+    async fn health_command(&self, container: &str) -> Result<Option<HealthCommand>, RuntimeError> {
+        probe::health_command(&*self.client().await?, container).await
     }
 
     async fn failed_health_check(&self, container: &str) -> Option<(i64, String)> {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bollard::exec::StartExecResults;
-use bollard::models::ExecConfig;
+use bollard::models::{ContainerConfig, ExecConfig};
 use bollard::query_parameters::InspectContainerOptions;
 use futures::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -13,7 +13,9 @@ use swarmr_io::probe::{USER_AGENT, grpc, http};
 use swarmr_net::inside::Inside;
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::counters::kernel::Kernel;
-use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe, OUTPUT_BYTES_MAX, ProbeProtocol};
+use swarmr_runtime::probe::{
+    Exec, ExecOutcome, HealthCommand, NetworkProbe, OUTPUT_BYTES_MAX, ProbeProtocol,
+};
 use swarmr_state::objects::task::ContainerStatus;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -24,6 +26,8 @@ use crate::error::{Call, runtime_error};
 
 /// Poll interval for the exit code of a command that has closed its output.
 const EXIT_POLL: Duration = Duration::from_millis(50);
+/// The engine's default for a health check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Opens the network namespace of a running container.
 pub(crate) fn open_network_namespace(container: &ContainerStatus) -> Result<Inside, String> {
@@ -128,6 +132,46 @@ pub(crate) async fn exec(
     Ok(ExecOutcome::TimedOut)
 }
 
+pub(crate) async fn health_command(
+    client: &Client,
+    container: &str,
+) -> Result<Option<HealthCommand>, RuntimeError> {
+    let options = None::<InspectContainerOptions>;
+    let found = client.bollard.inspect_container(container, options).await;
+    let found = found.map_err(|error| runtime_error(Call::Container, error))?;
+    Ok(found.config.and_then(health_command_of))
+}
+
+/// The engine has merged the image's settings into `config`.
+fn health_command_of(config: ContainerConfig) -> Option<HealthCommand> {
+    let check = config.healthcheck?;
+    let test = check.test?;
+    let (kind, words) = test.split_first()?;
+    let mut command = match kind.as_str() {
+        "CMD" => Vec::new(),
+        "CMD-SHELL" => {
+            let shell = config.shell.filter(|it| !it.is_empty());
+            shell.unwrap_or_else(|| vec!["/bin/sh".to_owned(), "-c".to_owned()])
+        }
+        _ => return None,
+    };
+    command.extend_from_slice(words);
+    let duration = |nanos: Option<i64>| {
+        let nanos = u64::try_from(nanos?).ok()?;
+        (nanos > 0).then(|| Duration::from_nanos(nanos))
+    };
+    let exposed = config.exposed_ports.unwrap_or_default();
+    Some(HealthCommand {
+        exec: Exec {
+            command,
+            timeout: duration(check.timeout).unwrap_or(CHECK_TIMEOUT),
+            ..Exec::default()
+        },
+        start_interval: duration(check.start_interval),
+        exposes_port: exposed.iter().any(|port| port.ends_with("/tcp")),
+    })
+}
+
 pub(crate) async fn runs_command(client: &Client, container: &str) -> Result<bool, RuntimeError> {
     let options = None::<InspectContainerOptions>;
     let found = client.bollard.inspect_container(container, options).await;
@@ -156,5 +200,32 @@ fn kill(container: &str, pid: i64) {
         && let Err(error) = kill_process_group(group, Signal::KILL)
     {
         tracing::debug!(container, %error, "cannot kill a command that timed out");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn check(config: Value) -> Option<HealthCommand> {
+        health_command_of(serde_json::from_value(config).unwrap())
+    }
+
+    #[test]
+    fn a_health_check_runs_as_the_engine_would_run_it() {
+        let in_shell = json!({"Test": ["CMD-SHELL", "a b"]});
+        let plain = check(json!({"Healthcheck": in_shell})).unwrap();
+        assert_eq!(plain.exec.command, ["/bin/sh", "-c", "a b"]);
+        assert_eq!(plain.exec.timeout, CHECK_TIMEOUT);
+        assert!(plain.start_interval.is_none() && !plain.exposes_port);
+        let own_shell = check(json!({"Healthcheck": in_shell, "Shell": ["bash", "-c"]})).unwrap();
+        assert_eq!(own_shell.exec.command, ["bash", "-c", "a b"]);
+        let direct = json!({"Test": ["CMD", "a", "b"], "Timeout": 5});
+        let server = check(json!({"Healthcheck": direct, "ExposedPorts": {"80/tcp": {}}})).unwrap();
+        assert_eq!(server.exec.command, ["a", "b"]);
+        assert!(server.exposes_port && server.exec.timeout == Duration::from_nanos(5));
+        assert_eq!(check(json!({"Healthcheck": {"Test": ["NONE"]}})), None);
     }
 }

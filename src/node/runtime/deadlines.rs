@@ -22,7 +22,7 @@ use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::disruption::{Disruption, RunningContainer};
 use crate::images::{ImageConfig, PullEvent};
-use crate::probe::{Exec, ExecOutcome, NetworkProbe};
+use crate::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use crate::traffic::TrafficWatch;
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
@@ -208,6 +208,11 @@ impl Runtime for Bounded {
             self.inner.inspect(container),
         )
         .await
+    }
+
+    async fn health_command(&self, container: &str) -> Result<Option<HealthCommand>, RuntimeError> {
+        let call = self.inner.health_command(container);
+        within("inspect container", self.deadlines.look, call).await
     }
 
     async fn failed_health_check(&self, container: &str) -> Option<(i64, String)> {

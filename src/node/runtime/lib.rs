@@ -45,7 +45,7 @@ use self::container::DesiredContainer;
 use self::counters::Counters;
 use self::disruption::{Disruption, RunningContainer};
 use self::images::{ImageConfig, PullEvent};
-use self::probe::{Exec, ExecOutcome, NetworkProbe};
+use self::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use self::traffic::TrafficWatch;
 pub use self::volume::{EngineVolume, VolumeUsers, WritableMount};
 
@@ -152,6 +152,14 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Returns the size of a container's log files in [`folder`](Self::folder), or 0 if it is unknown.
     async fn log_bytes(&self, _container: &str) -> u64 {
         0
+    }
+
+    /// Returns what the engine runs to check a container's health, if anything.
+    async fn health_command(
+        &self,
+        _container: &str,
+    ) -> Result<Option<HealthCommand>, RuntimeError> {
+        Ok(None)
     }
 
     /// Returns the exit code and the output of a container's last failed health check, if known.

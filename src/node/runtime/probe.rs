@@ -21,6 +21,15 @@ pub struct Exec {
     pub timeout: Duration,
 }
 
+/// A container's health check, from its spec or its image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HealthCommand {
+    pub exec: Exec,
+    pub start_interval: Option<Duration>,
+    /// Whether the container's configuration, which includes that of its image, exposes a TCP port.
+    pub exposes_port: bool,
+}
+
 /// How a command ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecOutcome {

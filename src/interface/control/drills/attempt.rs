@@ -421,7 +421,10 @@ impl ServiceCopy<'_> {
                     .detail()
                     .map(|it| it.reason.clone())
                     .filter(|it| !it.is_empty());
-                let message = task.status.message.as_str().to_owned();
+                let message = match task.status.err.as_str() {
+                    "" => task.status.message.as_str().to_owned(),
+                    error => error.to_owned(),
+                };
                 return Ok(Readiness::Waiting(waiting.or(unready).unwrap_or(message)));
             }
             ready.push(task.id);

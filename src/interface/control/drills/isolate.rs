@@ -153,6 +153,7 @@ impl Isolation {
             task_volumes: own.task_volumes,
             fs_group: own.fs_group,
             ordered: own.ordered,
+            readiness: own.readiness,
             tolerations: own.tolerations,
             priority: own.priority.min(0),
             preempt: Some(false),

@@ -13,7 +13,7 @@ use swarmr_spec::{NetworkId, TaskId};
 use swarmr_state::assignment::{AssignedNetwork, Assignment, DesiredPhase};
 use swarmr_state::objects::node::NodeDescription;
 
-use super::names::stack_key;
+use super::names::{add_own_names, stack_key};
 use crate::task::config::local_networks_of;
 
 pub(super) const DNS_PORT: u16 = 53;
@@ -106,6 +106,7 @@ pub(crate) fn configure(
         };
         add_client(table, task.attachments.iter().map(|it| it.address), config);
     }
+    add_own_names(table, assignment);
     for container in containers.standalone.iter().filter(|it| it.pid.is_some()) {
         add_standalone(table, assignment, container, &shadowed);
     }

@@ -83,6 +83,8 @@ pub(crate) struct TaskConfig {
     pub(crate) pause_policy: Option<Box<Autoscale>>,
     /// Whether other services wait for it to complete.
     pub(crate) is_awaited: bool,
+    /// Whether a container that has never been healthy keeps running when its health check fails.
+    pub(crate) may_recover: bool,
     pub(crate) host_ports: Vec<PortConfig>,
     /// The ports on which routes ask it to authenticate their requests.
     pub(crate) auth_ports: Vec<u16>,
@@ -242,6 +244,7 @@ pub(crate) fn task_configs(
                 spec: spec.spec.clone(),
                 pause_policy: spec.pause_policy.clone(),
                 is_awaited: spec.is_awaited,
+                may_recover: task.may_recover,
                 host_ports: spec.host_ports.clone(),
                 auth_ports: auth_ports
                     .get(&task.service)

@@ -244,6 +244,7 @@ impl Fixture {
             devices: Vec::new(),
             delay: None,
             pod: None,
+            may_recover: false,
         });
         id
     }
@@ -379,6 +380,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 sticky: false,
                 prefer_local: false,
                 wakes: false,
+                reaches_starting: false,
                 is_workload: false,
                 auth_ports: Vec::new(),
                 inherited_addresses: Vec::new(),

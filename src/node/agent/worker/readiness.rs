@@ -1,5 +1,5 @@
-//! Readiness check that waits for an application to listen on its published ports, and on the ports
-//! of the routes that it serves or authenticates, before it receives traffic.
+//! Readiness check that waits for an application to listen on its published or exposed ports, and on
+//! the ports of the routes that it serves or authenticates, before it receives traffic.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,6 +26,8 @@ const INVISIBLE_PROCESS_WAIT: Duration = Duration::from_millis(500);
 /// ports count, and one of them may never be empty.
 const ACCEPT_WAIT: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of awaited ports that a task's status names.
+const PORTS_SHOWN: usize = 5;
 
 /// The readiness of one task's application.
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub(crate) struct ReadinessCheck {
 pub(crate) struct PortWait {
     /// A published port may be one that the application opens late or never.
     pub(crate) published: Duration,
+    /// Without a route, one of the ports that the spec awaits must open, however long that takes.
+    pub(crate) waits_for_one: bool,
     /// Requests to a route's closed port fail, so that wait has no limit of its own.
     pub(crate) waits_for_routes: bool,
 }
@@ -126,15 +130,25 @@ impl ReadinessCheck {
         let mut routed: Vec<u16> = forwarding.map(|it| it.port).collect();
         let own_routes = routed.len();
         routed.extend(&config.auth_ports);
-        let all = config.published_ports().map(|(_, port)| port);
-        let all: Vec<u16> = all.chain(routed.iter().copied()).collect();
-        let listened = if published.is_empty() && routed.is_empty() {
+        let declared = if port_wait.waits_for_one && routed.is_empty() {
+            config.spec.awaited_ports()
+        } else {
+            Vec::new()
+        };
+        let mut all: Vec<u16> = config.published_ports().map(|(_, port)| port).collect();
+        all.extend(routed.iter().chain(&declared));
+        let listened = if published.is_empty() && routed.is_empty() && declared.is_empty() {
             Some(ListenedPorts::default())
         } else {
             runtime.listened_ports(pid, &all).await
         };
         let Some(listened) = listened else {
-            if self.was_seen || since.elapsed() < INVISIBLE_PROCESS_WAIT {
+            // A loaded engine reports an exit late, and the task must not count as started meanwhile.
+            let patience = match config.spec.readiness() {
+                Some(_) => port_wait.published.max(INVISIBLE_PROCESS_WAIT),
+                None => INVISIBLE_PROCESS_WAIT,
+            };
+            if self.was_seen || since.elapsed() < patience {
                 let until = Instant::now() + self.poll.pause();
                 return Readiness::ProcessNotVisible { until };
             }
@@ -165,7 +179,10 @@ impl ReadinessCheck {
         let awaited_route = closed(&routed).filter(|_| port_wait.waits_for_routes);
         let awaited_published =
             closed(&published).filter(|_| since.elapsed() < port_wait.published);
+        let awaits_declared =
+            !declared.is_empty() && !declared.iter().any(|port| listened.all.contains(port));
         self.waiting_reason = match (awaited_route, awaited_published) {
+            _ if awaits_declared => Some(describe_wait(&declared)),
             (Some(port), _) => Some(format!("{AWAITING_PORT} route's port {port}")),
             (None, Some(port)) => Some(format!("{AWAITING_PORT} published port {port}")),
             (None, None) => None,
@@ -226,6 +243,18 @@ impl ReadinessCheck {
         listened
             .is_none_or(|it| it.unaccepted > 0 || !ports.iter().any(|port| it.all.contains(port)))
     }
+}
+
+fn describe_wait(ports: &[u16]) -> String {
+    let mut shown = Vec::from_iter(ports.iter().take(PORTS_SHOWN).map(u16::to_string));
+    if ports.len() > PORTS_SHOWN {
+        shown.push("another".to_owned());
+    }
+    format!(
+        "{AWAITING_PORT} port {} (loopback does not count; if it need not listen, set \
+         x-swarmr.readiness: ignore-ports)",
+        shown.join(" or ")
+    )
 }
 
 impl Worker {

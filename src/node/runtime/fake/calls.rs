@@ -27,7 +27,7 @@ use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
 use crate::disruption::{Disruption, RunningContainer};
 use crate::images::ImageConfig;
-use crate::probe::{Exec, ExecOutcome, NetworkProbe};
+use crate::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use crate::traffic::TrafficWatch;
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
@@ -249,6 +249,22 @@ impl Runtime for FakeRuntime {
             .find(container)
             .ok_or_else(|| no_such_container(container))?;
         Ok(u64::from(found.number_after("writes-").unwrap_or(0)) << 20)
+    }
+
+    async fn health_command(&self, container: &str) -> Result<Option<HealthCommand>, RuntimeError> {
+        self.wait_until_available().await?;
+        let state = lock(&self.inner.state);
+        let found = state.find(container);
+        let passes_early = found.is_some_and(|it| it.image.contains("passes-early"));
+        Ok(passes_early.then(|| HealthCommand {
+            exec: Exec {
+                command: vec!["check".to_owned()],
+                timeout: Duration::from_secs(1),
+                ..Exec::default()
+            },
+            start_interval: Some(Duration::from_millis(10)),
+            exposes_port: true,
+        }))
     }
 
     async fn failed_health_check(&self, _container: &str) -> Option<(i64, String)> {

@@ -15,6 +15,7 @@
 //! | `as-root`, `as-nobody` | uses an image with that user, instead of 65532 |
 //! | `unstartable` | cannot be started |
 //! | `unhealthy`, `starting` | has that health, if its spec has a health check |
+//! | `passes-early` | exposes a port, and has a health check that the agent can run as the command `check` |
 //! | `stubborn` | ignores its stop signal |
 //! | `unkillable` | cannot be stopped |
 //! | `unready` | fails every probe and every command, including those of hooks |

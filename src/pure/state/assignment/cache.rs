@@ -15,6 +15,7 @@ use super::node_lists::NodeLists;
 use super::parts::{PublishedTable, TaskTables, set};
 use super::pods::PodContext;
 use super::policy_tables::PolicyCache;
+use super::recovery::RunningReleases;
 use super::route_handover::HeldAddresses;
 use super::routing_tables::RoutingTables;
 use super::selector_tables::SelectorCache;
@@ -45,6 +46,7 @@ pub struct AssignmentCache {
     selectors: SelectorCache,
     policies: PolicyCache,
     pods: PodContext,
+    releases: RunningReleases,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +64,7 @@ impl AssignmentCache {
     }
 
     /// Updates the tables to `state`. `drained` is as for [`State::assignment`]. The cost is
-    /// proportional to the nodes and protected volumes, plus the tasks of the services and nodes that
+    /// proportional to the nodes, stacks and protected volumes, plus the tasks of the services and nodes that
     /// changed.
     pub fn update(&mut self, state: &State, drained: &BTreeSet<TaskId>) {
         // Adopted objects change their namespace without being written.
@@ -84,6 +86,10 @@ impl AssignmentCache {
         changes
             .tasks
             .extend(state.pods_with_changed_documents(&old));
+        for service in self.releases.update(state) {
+            let tasks = state.tasks_of(service);
+            changes.tasks.extend(tasks.map(|task| task.id));
+        }
         self.update_tasks(&old, state, &changes.tasks);
         self.update_held(&old, state, &changes.tasks);
         for (network, name, selector) in self.selectors.update(&old, state, &changes.services) {

@@ -26,6 +26,7 @@ mod policies;
 mod policy_tables;
 mod published;
 mod pull_secrets;
+mod recovery;
 mod request_share;
 mod route_handover;
 mod route_transition;

@@ -146,6 +146,9 @@ pub struct NetworkService {
     /// The virtual IPs of the services that it has replaced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub inherited_addresses: Vec<Ipv4Addr>,
+    /// Whether its names lead to its starting tasks while none is serving, and each of those to itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reaches_starting: bool,
 }
 
 impl NetworkService {
@@ -381,6 +384,7 @@ impl State {
             sticky: connections.is_some_and(|it| it.sticky),
             prefer_local: connections.is_some_and(|it| it.prefer_local),
             wakes: service.wakes(),
+            reaches_starting: service.spec.readiness().is_some(),
             is_workload: service.spec.is_workload(),
             auth_ports: self.auth_ports_of(service),
             inherited_addresses: service

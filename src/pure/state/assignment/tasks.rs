@@ -77,6 +77,9 @@ pub struct AssignedTask {
     /// Set for the tasks of Kubernetes workloads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<Arc<AssignedPod>>,
+    /// Whether a container that has never been healthy keeps running when its health check fails.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub may_recover: bool,
 }
 
 /// A device for a task.
@@ -185,6 +188,7 @@ impl State {
                 .preparation_delay()
                 .filter(|_| node.description.supports(Feature::RejectionBackoff)),
             pod: self.assigned_pod(task, pods).map(Arc::new),
+            may_recover: self.may_recover(task),
         }
     }
 }

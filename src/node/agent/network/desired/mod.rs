@@ -310,9 +310,10 @@ pub(crate) fn is_starting(endpoint: &NetworkEndpoint, exclusions: &Exclusions) -
         && peer_failure(endpoint, exclusions) != Some(PeerFailure::Gone)
 }
 
-/// Returns the tasks that a service's name leads to. A host name reaches a task before it serves, so
-/// that the members of a quorum can meet, and that also holds if the service has the same name. DNS
-/// still answers with the VIP, because a client such as nginx keeps the first address that it gets.
+/// Returns the tasks that a service's name leads to. While none serves, those are the starting ones if
+/// the service asks for that, or if the name is their host name too, by which the members of a quorum
+/// meet. DNS still answers with the VIP, because a client such as nginx keeps the first address that
+/// it gets.
 pub(crate) fn named_addresses(service: &NetworkService, exclusions: &Exclusions) -> Vec<Ipv4Addr> {
     let serving = serving_addresses(service, exclusions);
     if !serving.is_empty() || service.wakes || service.is_workload {
@@ -328,9 +329,13 @@ pub(crate) fn named_addresses(service: &NetworkService, exclusions: &Exclusions)
             .chain(own)
             .any(|it| it.eq_ignore_ascii_case(hostname))
     };
+    // Nothing answers at the address of a task that has no container yet.
+    let is_named = |it: &NetworkEndpoint| {
+        (service.reaches_starting && !it.container.is_empty()) || is_service_name(&it.hostname)
+    };
     let endpoints = service.endpoints.iter();
     endpoints
-        .filter(|it| is_starting(it, exclusions) && is_service_name(&it.hostname))
+        .filter(|it| is_starting(it, exclusions) && is_named(it))
         .map(|it| it.address)
         .collect()
 }
@@ -375,6 +380,9 @@ fn published(
     };
     let takes_ipv6: BTreeSet<&Ipv4Addr> = port.backends6.iter().collect();
     let ipv6_backends = backends.iter().filter(|it| takes_ipv6.contains(it));
+    // Relayed connections go through the VIP, which may lead to tasks that are not ready.
+    let is_closed = |it: &NetworkService| backends.is_empty() && it.reaches_starting && !it.wakes;
+    let relayed_to = service.filter(|it| !is_closed(it));
     DesiredPort {
         name: port.service_name.clone(),
         protocol: net_protocol(port.protocol),
@@ -387,7 +395,7 @@ fn published(
             ProxyProtocol::V2 => NetProxyProtocol::V2,
         }),
         // Without a VIP, no connections are relayed.
-        service: service
+        service: relayed_to
             .and_then(|service| service.virtual_address)
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
         backends6: ipv6_backends.copied().collect(),

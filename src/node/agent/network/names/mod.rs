@@ -4,6 +4,7 @@
 //! everyone on the network sees.
 
 mod cluster;
+mod own;
 mod records;
 
 use std::borrow::Cow;
@@ -14,6 +15,7 @@ use swarmr_spec::engine_network::engine_name;
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_state::assignment::{AssignedNetwork, Assignment, NetworkService};
 
+pub(super) use self::own::add_own_names;
 use self::records::{Group, Naming, Records};
 use super::desired::net_subnet;
 use super::desired::selectors::on_network;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use swarmr_agent::Agent;
 use swarmr_runtime::Health;
 use swarmr_spec::TaskId;
@@ -109,4 +110,81 @@ async fn task_that_never_listens_is_eventually_reported_running() {
     agent.assign(node.fixture.assignment());
     wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
+}
+
+/// Creates a node with a task that has the rules of `swarmr deploy`.
+fn deployed(main: Value, mut extension: Value) -> (Node, TaskId) {
+    let mut node = Node::new();
+    extension["Readiness"] = json!({"WaitsForPort": true, "Expose": [8000, 9000]});
+    let service = node.fixture.pod(main, extension);
+    let network = node.fixture.network(1);
+    let task = node.fixture.task(service, &[network]);
+    (node, task)
+}
+
+fn checked(image: &str) -> Value {
+    json!({"Image": image, "Healthcheck": {"Test": ["CMD", "check"]}})
+}
+
+async fn wait_until_starting(agent: &Agent, task: TaskId, reason: &str) {
+    WAIT.eventually(reason, async || {
+        let report = report_of(agent, task)?;
+        (report.state == TaskState::Starting && report.err.contains(reason)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deployed_task_waits_for_one_exposed_port_without_a_limit() {
+    let (mut node, task) = deployed(json!({"Image": "web:1"}), json!({}));
+    node.engine.listen([80]);
+    let mut config = node.fixture.config(node.dir.path());
+    config.deadlines.listen = Duration::from_nanos(1);
+    let engine = Arc::new(node.engine.clone());
+    let agent = Agent::start(config, engine, Arc::new(node.driver.clone())).unwrap();
+    agent.assign(node.fixture.assignment());
+    wait_until_starting(&agent, task, "listen on its port 8000 or 9000").await;
+    node.engine.listen([9000]);
+    wait_for_state(&agent, task, TaskState::Running).await;
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_deployed_task_is_checked_before_the_engine_does_so_once_it_has_a_port() {
+    let (mut node, task) = deployed(checked("starting-passes-early:1"), json!({}));
+    node.engine.listen([]);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    wait_until_starting(&agent, task, "health check").await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let has_checked = || {
+        node.engine
+            .history()
+            .iter()
+            .any(|it| it == "exec main check")
+    };
+    assert!(!has_checked());
+    node.engine.listen([5432]);
+    wait_for_state(&agent, task, TaskState::Running).await;
+    assert!(has_checked());
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_task_that_may_recover_is_stopped_only_after_it_has_been_healthy() {
+    // With a hook, the task is not plain.
+    let with_hook = json!({"Container": {"PreStop": [{"Command": ["true"]}]}});
+    for extension in [json!({}), with_hook] {
+        let (mut node, task) = deployed(checked("unhealthy:1"), extension);
+        node.fixture.tasks[0].may_recover = true;
+        let agent = node.start();
+        agent.assign(node.fixture.assignment());
+        wait_until_starting(&agent, task, "connection refused").await;
+        assert_eq!(node.engine.running(), 1);
+        node.engine.set_health(task, Health::Healthy);
+        wait_for_state(&agent, task, TaskState::Running).await;
+        node.engine.set_health(task, Health::Unhealthy);
+        wait_for_state(&agent, task, TaskState::Failed).await;
+        agent.close().await;
+    }
 }

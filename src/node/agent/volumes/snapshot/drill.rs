@@ -66,7 +66,11 @@ impl Volumes {
                 }
             };
         }
-        let is_healthy = container.phase == Phase::Running(Health::Healthy);
+        // The task is ready, so a check that the engine has yet to run has passed for the agent.
+        let is_healthy = matches!(
+            container.phase,
+            Phase::Running(Health::Healthy | Health::Starting)
+        );
         Ok(manager
             .send(&ArchiveMessage::Checked { is_healthy, error })
             .await?)

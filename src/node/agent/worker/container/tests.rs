@@ -29,6 +29,7 @@ fn config(spec: ContainerSpec) -> TaskConfig {
         spec: Arc::new(service),
         pause_policy: None,
         is_awaited: false,
+        may_recover: false,
         auth_ports: Vec::new(),
         host_ports: Vec::new(),
         networks: Vec::new(),

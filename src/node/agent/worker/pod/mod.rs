@@ -8,6 +8,7 @@ mod checks;
 mod claims;
 mod desired;
 mod ephemeral;
+mod health;
 mod idle;
 mod image_volumes;
 mod launch;
@@ -38,6 +39,7 @@ use tokio::time::Instant;
 use self::blocked::Blocked;
 use self::checks::Monitor;
 use self::ephemeral::Pull;
+use self::health::EarlyCheck;
 use self::idle::Idleness;
 use super::readiness::PortWait;
 use super::{Worker, sleep_until};
@@ -99,6 +101,9 @@ struct MemberRuntime {
     /// worker runs them, so they never run twice.
     post_start_pending: bool,
     monitor: Option<Monitor>,
+    early_check: Option<EarlyCheck>,
+    /// Why it is not ready, while it is unhealthy but may recover.
+    recovery_reason: Option<String>,
     running_since: Option<Instant>,
     restart_at: Option<Instant>,
     is_stopping: bool,
@@ -187,6 +192,7 @@ impl PodWorker {
             self.collect_checks();
             self.collect_pulls();
             let is_current = !self.base.needs_inspection || self.observe().await;
+            self.collect_early_checks();
             let base = &mut self.base;
             let networks = base
                 .shared
@@ -374,6 +380,7 @@ impl PodWorker {
         };
         let port_wait = PortWait {
             published: timeout,
+            waits_for_one: !is_checked && !self.has_adopted,
             waits_for_routes: !self.has_adopted && self.config.spec.semantics().waits_for_ports,
         };
         self.base.listen(&self.config, port_wait).await;

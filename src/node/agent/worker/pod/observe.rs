@@ -137,11 +137,12 @@ impl PodWorker {
         let (pid, phase) = match (view, known.phase) {
             (Some(view), before) => {
                 self.address = self.address.or(view.addresses.into_values().next());
-                // A pause resets the engine's health status until the next check.
+                // A pause resets the engine's health status until the next check, and the engine knows
+                // nothing of the agent's own checks.
                 let is_reset = before == Phase::Running(Health::Healthy)
                     && view.phase == Phase::Running(Health::Starting)
                     && view.pid == known.pid
-                    && self.idleness.was_paused;
+                    && (self.idleness.was_paused || self.config.spec.readiness().is_some());
                 (view.pid, if is_reset { before } else { view.phase })
             }
             (None, Phase::Created) => return None,
@@ -172,7 +173,7 @@ impl PodWorker {
             // It was started and removed between two inspections.
             known.phase = Phase::Running(Health::Unchecked);
         }
-        let current = self
+        let mut current = self
             .observe_instance(known.clone(), view)
             .or(had_exited.then_some(known));
         let unhealthy = match &current {
@@ -183,6 +184,9 @@ impl PodWorker {
             }
             _ => None,
         };
+        let unhealthy = current
+            .as_mut()
+            .and_then(|it| self.follow_health(position, it, unhealthy));
         match &current {
             _ if had_exited => self.resume_backoff(position),
             Some(current) if current.runs() && self.is_plain => {

@@ -195,7 +195,7 @@ fn reason<'a>(
         _ if role == ContainerRole::Init => "waiting for it to complete",
         Status::Ready => "",
         _ if !checks.reason.is_empty() => &checks.reason,
-        _ if record.awaits_health() => AWAITING_HEALTH,
+        _ if record.awaits_health() => live.recovery_reason.as_deref().unwrap_or(AWAITING_HEALTH),
         _ => "starting",
     })
 }

@@ -536,3 +536,30 @@ fn advice_names_keys() {
         );
     }
 }
+
+#[test]
+fn servers_wait_for_their_exposed_ports_unless_the_file_says_otherwise() {
+    let awaited = |keys: &str| {
+        let specs = deploying(&format!("web: {{image: a, {keys}}}"), "", Vec::new());
+        let web = &specs[0];
+        web.readiness().map(|_| web.awaited_ports())
+    };
+    for (keys, expected) in [
+        ("tty: true", Some(vec![])),
+        (
+            "expose: [90, 80-81/tcp, 53/udp, '']",
+            Some(vec![80, 81, 90]),
+        ),
+        ("expose: ['1:90'], ports: ['81:80']", Some(vec![80, 90])),
+        (
+            "expose: [80], x-swarmr: {readiness: ignore-ports}",
+            Some(vec![]),
+        ),
+        ("expose: [80], x-swarmr: {readiness: swarm}", None),
+        ("expose: [80], deploy: {mode: replicated-job}", None),
+    ] {
+        assert_eq!(awaited(keys), expected, "{keys}");
+    }
+    let many = awaited("expose: [30000-40000, 21]").unwrap();
+    assert_eq!((many[0], many.len()), (21, 256));
+}

@@ -467,6 +467,30 @@ fn nodes_learn_whether_others_await_a_service() {
     assert!(!is_awaited(&mut cluster));
 }
 
+#[test]
+fn only_the_tasks_of_a_running_release_must_pass_their_check_in_time() {
+    let may_recover = |cluster: &mut CheckedCluster| {
+        let state = &cluster.log.state;
+        cluster.sessions.sync(state);
+        let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
+        assignment.unwrap().tasks[0].may_recover
+    };
+    let mut cluster = CheckedCluster::new();
+    let mut database = in_stack("db", &[]);
+    database.swarmr.get_or_insert_default().readiness = Some(Box::default());
+    let create = Op::CreateService {
+        id: service(1),
+        spec: Box::new(database),
+        login: None,
+    };
+    begin_release(&mut cluster.log, vec![create], Vec::new());
+    cluster.log.placed(1, 1, 1, 1);
+    assert!(!may_recover(&mut cluster));
+
+    cluster.after(|log| finish_release(log, ReleaseVerdict::Converged));
+    assert!(may_recover(&mut cluster));
+}
+
 fn create_backend(id: u128, alias: &str) -> Op {
     let mut spec = on_network(in_stack(&format!("api{id}"), &[]), 2);
     spec.task_template.networks[0].aliases = vec![alias.to_owned()];

@@ -54,6 +54,7 @@ fn service(name: &str, virtual_address: Option<Ipv4Addr>) -> NetworkService {
         sticky: false,
         prefer_local: false,
         wakes: false,
+        reaches_starting: false,
         is_workload: false,
         auth_ports: Vec::new(),
         inherited_addresses: Vec::new(),
@@ -123,6 +124,7 @@ pub(crate) fn assignment() -> Assignment {
         resources: Vec::new(),
         devices: Vec::new(),
         pod: None,
+        may_recover: false,
     };
     Assignment {
         default_log_driver: None,

@@ -4,6 +4,7 @@ use swarmr_net::dns::Served;
 use swarmr_state::assignment::ServicePort;
 
 use super::*;
+use crate::network::names::add_own_names;
 
 #[test]
 fn names_resolve_to_virtual_addresses_tasks_and_slots() {
@@ -203,4 +204,52 @@ fn a_local_task_that_is_not_ready_keeps_only_its_own_names_and_its_connections()
     assert_eq!(desired.balance.vips[0].backends, [ip(1, 22)]);
     assert_eq!(desired.balance.published[0].backends, [ip(1, 22)]);
     assert!(desired.balance.held.contains(ip(1, 21)));
+}
+
+#[test]
+fn a_deployed_services_name_leads_to_its_starting_tasks_while_its_ports_stay_closed() {
+    let mut assignment = assignment();
+    let web = &mut assignment.networks[0].services[0];
+    web.reaches_starting = true;
+    web.endpoints[2].starting = true;
+    web.endpoints[2].container = "0123456789ab".to_owned();
+    let desired = desired_state_of(&assignment);
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 21), ip(1, 22)]);
+    assert_eq!(desired.balance.published[0].service, ip(1, 100));
+
+    for endpoint in &mut assignment.networks[0].services[0].endpoints {
+        endpoint.serving = false;
+        endpoint.starting = true;
+    }
+    assignment.published[0].backends.clear();
+    let desired = desired_state_of(&assignment);
+    assert_eq!(names(&desired, 0, "web"), Some(addresses(1, &[100])));
+    // The others have no container yet.
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 23)]);
+    assert!(desired.balance.published[0].service.is_unspecified());
+}
+
+#[test]
+fn a_starting_tasks_own_names_lead_to_itself() {
+    let member = |stack: &str, last| NetworkService {
+        aliases: vec!["db".to_owned()],
+        stack: Some(stack.to_owned()),
+        ..service(&format!("{stack}_db"), Some(ip(1, last)))
+    };
+    let mut assignment = assignment();
+    let services = &mut assignment.networks[0].services;
+    services[0].reaches_starting = true;
+    services.extend([member("shop", 101), member("blog", 102)]);
+    let mut table = desired_state_of(&assignment).dns;
+    let starting = ip(1, 23);
+    table.clients.entry(starting).or_default().stack = Some("shop".to_owned());
+    add_own_names(&mut table, &assignment);
+    let key = table.clients[&starting].stack.as_ref().unwrap();
+    let own = &table.networks[0].stacks[key].names;
+    for name in ["web", "www"] {
+        assert_eq!(own[name], addresses(1, &[23]), "{name}");
+    }
+    assert_eq!(own["db"], addresses(1, &[101]));
+    // The task that serves keeps the VIP.
+    assert!(!table.clients.contains_key(&ip(1, 21)));
 }
