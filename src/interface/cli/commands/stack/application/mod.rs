@@ -6,6 +6,7 @@ mod report;
 
 use clap::builder::Resettable;
 use clap::{Arg, Args, Id};
+use swarmr_client::api;
 use swarmr_client::deploy::stack_services;
 use swarmr_compose::application::{Application, outline};
 use swarmr_spec::ServiceSpec;
@@ -69,6 +70,7 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     let (mut stack, kept) = source.load_with(context, |request, files| {
         application.convert(request, files)
     })?;
+    omit_unknown_readiness(context, &mut stack.services).await;
     if let Some(namespace) = context.scope.name() {
         stack.qualify(namespace, context.scope.shared_networks());
     }
@@ -112,6 +114,16 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         report::print_ports(context, &name).await;
     }
     Ok(())
+}
+
+/// A manager of 0.3.0 would refuse the setting, so its services keep Swarm's rules.
+async fn omit_unknown_readiness(context: &Context, services: &mut [ServiceSpec]) {
+    let version = context.call(api::system::version()).await;
+    if version.is_ok_and(|it| it.platform.name.starts_with("swarmr 0.3.")) {
+        for extension in services.iter_mut().filter_map(|it| it.swarmr.as_mut()) {
+            extension.readiness = None;
+        }
+    }
 }
 
 async fn specs(context: &Context, stack: &str) -> Result<Vec<ServiceSpec>, Failure> {
