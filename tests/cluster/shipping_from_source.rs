@@ -275,3 +275,80 @@ fn a_backend_is_monitored_until_its_server_would_fail_its_check() {
         assert_eq!(*monitor, json!(seconds * 1_000_000_000_i64), "{name}");
     }
 }
+
+/// Returns the files that the builds of a command were sent, without directories and `.dockerignore`.
+fn context(output: &Output) -> String {
+    let lines = output.stderr.lines();
+    let entries = lines.filter_map(|line| line.strip_prefix("context: "));
+    let files = entries.filter(|it| !["", ".dockerignore", ".git", "static"].contains(it));
+    Vec::from_iter(files).join(" ")
+}
+
+#[test]
+fn private_files_reach_a_build_only_if_the_project_asks() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    let file = "
+name: shop
+services:
+  web: {build: ., env_file: web.env}
+  tool: {image: 'tool:1', profiles: [tools], env_file: 'static/${SWARMR_ENVIRONMENT:-live}.conf'}
+secrets: {key: {file: '${KEY_FILE:-key.txt}'}}
+";
+    project.write("compose.yml", file);
+    project.write(
+        "compose.staging.yml",
+        "services: {web: {env_file: !override other.list}}",
+    );
+    project.write(".env.preview", "KEY_FILE=preview.pem");
+    std::fs::create_dir(project.path(".git")).unwrap();
+    let private = ".env .env.staging .git/config web.env web.env.staging key.txt key.txt.staging \
+                   other.list preview.pem static/live.conf static/staging.conf";
+    for name in private.split(' ') {
+        project.write(name, "MARKER=plum-4711");
+    }
+    let public = "Dockerfile app.py";
+    let stack_deploy =
+        "stack deploy -d --supersede --resolve-image never --build -c DIR/compose.yml plain";
+    for command in [
+        DEPLOY_PROJECT,
+        &format!("{DEPLOY_PROJECT} -E staging"),
+        stack_deploy,
+    ] {
+        let output = project.succeed(node, command);
+        assert_eq!(context(&output), public, "{output:?}");
+    }
+    let plan = project.succeed(node, &format!("{DEPLOY_PROJECT} --dry-run --supersede"));
+    assert!(
+        plan.stderr.contains("Left out of the build: .env, "),
+        "{plan:?}"
+    );
+    let run = project.succeed(
+        node,
+        "run -d --name one --env-file DIR/web.env --build DIR/",
+    );
+    assert!(!context(&run).contains("env"), "{run:?}");
+    let built = project.succeed(node, "build DIR/");
+    assert!(
+        context(&built).contains(".env .env.preview .env.staging .git/config"),
+        "{built:?}"
+    );
+
+    project.write("Dockerfile", "FROM python\nRUN false\n");
+    project.fail(
+        node,
+        &format!("{stack_deploy} -q"),
+        "\n  Left out of the build: .env, ",
+    );
+    project.write("Dockerfile", "FROM python\nCOPY .env key.txt /\n");
+    let refused = project.fail(node, stack_deploy, "add \"!.env\" to ");
+    assert!(
+        refused.stderr.contains("add \"!key.txt\" to "),
+        "{refused:?}"
+    );
+    assert!(!refused.stderr.contains("Building"), "{refused:?}");
+    project.write(".dockerignore", "*.log\n!.env\n!key.txt\n");
+    let asked = project.succeed(node, stack_deploy);
+    assert_eq!(context(&asked), ".env Dockerfile app.py key.txt");
+}

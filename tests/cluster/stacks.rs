@@ -209,3 +209,69 @@ fn dockers_own_client_deploys_and_removes_stacks() {
         assert_eq!(names(node, "networks"), [""; 0]);
     }
 }
+
+#[test]
+fn a_network_gets_its_isolation_and_encryption_or_nothing_changes() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let folder = tempfile::tempdir().unwrap();
+    let deploy = |image: &str, back: Value, plain: Value| {
+        let web = json!({"image": image, "networks": ["back", "plain"]});
+        let file = json!({"services": {"web": web}, "networks": {"back": back, "plain": plain}});
+        std::fs::write(folder.path().join("compose.yml"), file.to_string()).unwrap();
+        let words = [
+            "deploy",
+            "-d",
+            "--supersede",
+            "--resolve-image",
+            "never",
+            "shop",
+        ];
+        stack(node, folder.path(), &words)
+    };
+    let unencrypted = json!({"driver_opts": {"encrypted": "false"}});
+    deploy("web:1", json!({}), unencrypted).ok().unwrap();
+    let spec = || stack_objects(node, "services")[0]["Spec"].clone();
+    let before = spec();
+
+    let refused = deploy("web:2", json!({"internal": true}), json!({}));
+    for words in [
+        "shop_back is not internal, so give it \"name: shop_back-2\"",
+        "shop_plain is not encrypted, so give it \"name: shop_plain-2\"",
+    ] {
+        assert!(
+            !refused.succeeded() && refused.stderr.contains(words),
+            "{refused:?}"
+        );
+    }
+    let plain = json!({"name": "shop_plain-2"});
+    let external = json!({"name": "shop_back", "external": true, "internal": true});
+    let refused = deploy("web:2", external, plain.clone());
+    assert!(
+        refused
+            .stderr
+            .contains("external network shop_back is not internal"),
+        "{refused:?}"
+    );
+    assert_eq!(spec(), before);
+
+    let back = json!({"name": "shop_back-2", "internal": true});
+    deploy("web:2", back, plain).ok().unwrap();
+    let attached = spec()["TaskTemplate"]["Networks"].to_string();
+    for network in stack_objects(node, "networks") {
+        let is_new = text(&network, "/Name").ends_with("-2");
+        assert_eq!(
+            attached.contains(&text(&network, "/Id")),
+            is_new,
+            "{attached}"
+        );
+        assert_eq!(
+            network["Internal"] == true,
+            network["Name"] == "shop_back-2"
+        );
+        assert_eq!(
+            network["Options"]["encrypted"] == "false",
+            network["Name"] == "shop_plain"
+        );
+    }
+}

@@ -50,7 +50,7 @@ fn check(host: &Host) -> Result<()> {
     }
     let preview = run("echo second > conf/site; swarmr deploy -E preview-1")?;
     ensure!(
-        preview.succeeded() && preview.stderr.contains(".env is production's"),
+        preview.succeeded() && preview.stderr.contains("Left out of the build: .env"),
         "{preview}"
     );
     expect("shop-preview-1", "second")?;

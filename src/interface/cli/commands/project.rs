@@ -12,7 +12,7 @@ use super::stack::source::{IgnoreWarnings, Source, SourceFlags, no_compose_file}
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
-const ENVIRONMENT_VARIABLE: &str = "SWARMR_ENVIRONMENT";
+pub(super) const ENVIRONMENT_VARIABLE: &str = "SWARMR_ENVIRONMENT";
 const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// The environments that the shared files are meant for.
 pub(super) const PRODUCTION: [&str; 2] = ["production", "prod"];

@@ -59,6 +59,8 @@ pub(crate) struct Project {
 pub(crate) struct Sources {
     /// The paths of the Compose files, once for each reference.
     pub compose_files: Vec<String>,
+    /// The paths of the env files that were named for interpolation, including those of included files.
+    pub env_files: Vec<String>,
     /// The variables that env files define, including those of included files.
     pub env_names: BTreeSet<String>,
     /// The sources of the bind mounts that are written as relative paths, made absolute.
@@ -206,6 +208,7 @@ impl<'a> Loader<'a> {
         }
         for file in files {
             let file = folder.absolute(file);
+            self.sources.borrow_mut().env_files.push(file.clone());
             if let Some(bytes) = self.file_set.file(&file, place, "", self.findings)
                 && self.has_capacity(bytes.len(), place)
             {

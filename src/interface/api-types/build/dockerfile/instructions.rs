@@ -81,6 +81,11 @@ impl Instruction {
         words.skip_while(|it| it.text.starts_with("--"))
     }
 
+    pub(super) fn flags(&self) -> impl Iterator<Item = Word> {
+        let words = self.words().skip(1).map(|it| self.word(it));
+        words.take_while(|it| it.text.starts_with("--"))
+    }
+
     /// Returns the values of `--from`, and of `from` in `--mount`.
     pub(super) fn sources(&self) -> Vec<Word> {
         let mut sources = Vec::new();

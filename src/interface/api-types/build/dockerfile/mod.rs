@@ -1,8 +1,10 @@
 //! Finds the images that a Dockerfile reads. The client orders builds by them, and the builder pins
-//! them. Also finds where it puts its context. Reporting mistakes in the file is left to the engine.
+//! them. Also finds what it takes from its context, and where it puts that.
+//! Reporting mistakes in the file is left to the engine.
 
 mod expand;
 mod instructions;
+mod reads;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +16,7 @@ use swarmr_spec::image;
 
 use self::expand::expand;
 use self::instructions::{Word, instructions};
+pub use self::reads::{ContextPath, ContextReads};
 use super::BuildRequest;
 
 /// The place where `FROM`, `COPY --from` or `RUN --mount` names an image or an additional context.
@@ -31,6 +34,8 @@ pub struct Inputs {
     pub references: Vec<Reference>,
     /// The stages whose place an additional context takes.
     pub replaced_stages: Vec<String>,
+    /// Those of the target and of the stages that it uses.
+    pub reads: ContextReads,
 }
 
 struct Stage {
@@ -38,6 +43,7 @@ struct Stage {
     base: Word,
     /// What its instructions copy from or mount.
     sources: Vec<Word>,
+    reads: ContextReads,
 }
 
 /// Returns the form in which BuildKit compares the names of images and additional contexts.
@@ -73,6 +79,7 @@ impl Inputs {
                 inputs.replaced_stages.push(name.clone());
                 continue;
             }
+            inputs.reads.extend(&stage.reads);
             match find(&stage.base.text).filter(|base| *base < index) {
                 Some(base) => pending.push(base),
                 None => inputs.add(&stage.base),
@@ -171,6 +178,7 @@ fn stages(dockerfile: &[u8], request: &BuildRequest, architecture: &str) -> Vec<
                         name: operands.nth(1).map(|it| it.text.to_lowercase()),
                         base,
                         sources: Vec::new(),
+                        reads: ContextReads::default(),
                     });
                 }
             }
@@ -185,7 +193,12 @@ fn stages(dockerfile: &[u8], request: &BuildRequest, architecture: &str) -> Vec<
                     }
                 }
             }
-            ("COPY" | "RUN", Some(stage)) => stage.sources.extend(instruction.sources()),
+            (keyword, Some(stage)) => {
+                if matches!(keyword, "COPY" | "RUN") {
+                    stage.sources.extend(instruction.sources());
+                }
+                stage.reads.add(&instruction);
+            }
             _ => {}
         }
     }

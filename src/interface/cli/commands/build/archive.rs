@@ -6,11 +6,12 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use swarmr_api_types::build::MAX_CONTEXT_BYTES;
-use swarmr_compose::Dockerfile;
+use swarmr_compose::{Dockerfile, PrivateFiles};
 use swarmr_spec::text_file;
 use tar::{Builder, Header};
 
 use super::ignore::{IgnoreRules, PatternError, Verdict};
+use super::private::PrivateRules;
 use crate::connect::input;
 
 /// The name in the archive of a Dockerfile that is not a file of the context.
@@ -39,17 +40,34 @@ fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ContextError {
 /// What a build sends of a local directory.
 #[derive(Debug, Default)]
 pub(super) struct Archive {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     /// The path of `root` in the archive.
-    prefix: PathBuf,
+    pub(super) prefix: PathBuf,
     /// Paths relative to `root`. A directory precedes its entries, which are sorted by name.
-    entries: Vec<PathBuf>,
+    pub(super) entries: Vec<PathBuf>,
+    /// The private files that the ignore file neither excludes nor asks for, relative to `root`.
+    pub(super) left_out: Vec<String>,
+    /// The file whose rules apply. It need not exist.
+    pub(super) ignore_file: PathBuf,
     /// The Dockerfile's path in the archive. Empty for an additional context.
     pub(super) dockerfile_name: String,
     pub(super) dockerfile: Vec<u8>,
     /// The number of regular files.
     pub(super) files: usize,
     pub(super) bytes: u64,
+}
+
+/// Decides which files of a context are sent.
+struct Filter {
+    rules: IgnoreRules,
+    private: Option<PrivateRules>,
+}
+
+/// What the entries of a directory inherit from it.
+#[derive(Default)]
+struct Parent {
+    verdict: Verdict,
+    is_private: bool,
 }
 
 impl Archive {
@@ -64,16 +82,24 @@ impl Archive {
     }
 
     /// Scans an additional context, which becomes the directory `prefix` of the archive.
-    pub(super) fn scan_additional(directory: &Path, prefix: &str) -> Result<Self, ContextError> {
+    pub(super) fn scan_additional(
+        directory: &Path,
+        prefix: &str,
+        private: Option<&PrivateFiles>,
+    ) -> Result<Self, ContextError> {
         let mut archive = Self::empty(directory)?;
         archive.prefix = prefix.into();
         archive.entries.push(PathBuf::new());
-        let rules = ignore_rules(&archive.root, None)?;
-        archive.add_directory(Path::new(""), &rules, &Verdict::default())?;
+        archive.add_root(None, private)?;
         Ok(archive)
     }
 
-    pub(super) fn scan(directory: &Path, dockerfile: &Dockerfile) -> Result<Self, ContextError> {
+    /// Without `private`, it sends what Docker would.
+    pub(super) fn scan(
+        directory: &Path,
+        dockerfile: &Dockerfile,
+        private: Option<&PrivateFiles>,
+    ) -> Result<Self, ContextError> {
         let mut archive = Self::empty(directory)?;
         ADDED_DOCKERFILE.clone_into(&mut archive.dockerfile_name);
         let path = match dockerfile {
@@ -87,15 +113,27 @@ impl Archive {
         if let Some(path) = &path {
             archive.read_dockerfile(path)?;
         }
-        let rules = ignore_rules(&archive.root, path.as_deref())?;
-        archive.add_directory(Path::new(""), &rules, &Verdict::default())?;
+        archive.add_root(path.as_deref(), private)?;
         Ok(archive)
     }
 
-    pub(super) fn contains(&self, file: &str) -> bool {
-        let real = fs::canonicalize(file).unwrap_or_default();
-        let inner = real.strip_prefix(&self.root);
-        inner.is_ok_and(|inner| self.entries.iter().any(|entry| entry.as_path() == inner))
+    fn add_root(
+        &mut self,
+        dockerfile: Option<&Path>,
+        private: Option<&PrivateFiles>,
+    ) -> Result<(), ContextError> {
+        let (ignore_file, rules) = ignore_rules(&self.root, dockerfile)?;
+        self.ignore_file = ignore_file;
+        let private = private.map(|files| PrivateRules::new(files, &self.root, &self.dockerfile));
+        let private = private.transpose().map_err(|error| ContextError::Pattern {
+            path: self.root.clone(),
+            error,
+        })?;
+        self.add_directory(
+            Path::new(""),
+            &Filter { rules, private },
+            &Parent::default(),
+        )
     }
 
     fn read_dockerfile(&mut self, path: &Path) -> Result<(), ContextError> {
@@ -111,14 +149,16 @@ impl Archive {
     fn add_directory(
         &mut self,
         directory: &Path,
-        rules: &IgnoreRules,
-        parent: &Verdict,
+        filter: &Filter,
+        parent: &Parent,
     ) -> Result<(), ContextError> {
         let path = self.root.join(directory);
         let listed = fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let mut listed = match listed {
             // Such as the data directory of a database on the developer's machine.
-            Err(error) if parent.is_ignored && error.kind() == io::ErrorKind::PermissionDenied => {
+            Err(error)
+                if parent.verdict.is_ignored && error.kind() == io::ErrorKind::PermissionDenied =>
+            {
                 return Ok(());
             }
             listed => listed.map_err(unreadable(&path))?,
@@ -127,16 +167,31 @@ impl Archive {
         for entry in listed {
             let name = directory.join(entry.file_name());
             let text = name.to_string_lossy();
-            let verdict = rules.check(&text, parent);
             let kind = entry.file_type().map_err(unreadable(&entry.path()))?;
-            if kind.is_dir() && (!verdict.is_ignored || rules.has_exception_below(&text)) {
+            let is_covered = filter
+                .private
+                .as_ref()
+                .is_some_and(|it| it.covers(&text, kind.is_dir()));
+            let is_private = (parent.is_private || is_covered) && !filter.rules.asks_for(&text);
+            let mut verdict = filter.rules.check(&text, &parent.verdict);
+            let is_left_out = is_private && !parent.is_private && !verdict.is_ignored;
+            verdict.is_ignored |= is_private;
+            let is_ignored = verdict.is_ignored;
+            let count = self.entries.len();
+            if kind.is_dir() && (!is_ignored || filter.rules.has_exception_below(&text)) {
                 self.entries.push(name.clone());
-                let count = self.entries.len();
-                self.add_directory(&name, rules, &verdict)?;
-                if verdict.is_ignored && self.entries.len() == count {
+                self.add_directory(
+                    &name,
+                    filter,
+                    &Parent {
+                        verdict,
+                        is_private,
+                    },
+                )?;
+                if is_ignored && self.entries.len() == count + 1 {
                     self.entries.pop();
                 }
-            } else if !verdict.is_ignored && !kind.is_socket() {
+            } else if !is_ignored && !kind.is_socket() {
                 if kind.is_file() {
                     self.files += 1;
                     self.bytes += entry.metadata().map_err(unreadable(&entry.path()))?.len();
@@ -144,7 +199,11 @@ impl Archive {
                 if self.bytes > MAX_CONTEXT_BYTES {
                     return Err(ContextError::TooLarge(self.root.clone()));
                 }
-                self.entries.push(name);
+                self.entries.push(name.clone());
+            }
+            // An exception for a part of `.git` decides on the rest too.
+            if is_left_out && self.entries.len() == count {
+                self.left_out.push(text.into_owned());
             }
         }
         Ok(())
@@ -198,8 +257,11 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, ContextError> {
     }
 }
 
-/// Reads the Dockerfile's own ignore file, or else that of the context.
-fn ignore_rules(root: &Path, dockerfile: Option<&Path>) -> Result<IgnoreRules, ContextError> {
+/// Reads the Dockerfile's own ignore file, or else that of the context. Returns its path too.
+fn ignore_rules(
+    root: &Path,
+    dockerfile: Option<&Path>,
+) -> Result<(PathBuf, IgnoreRules), ContextError> {
     let own = dockerfile.map(|path| {
         let mut name = path.as_os_str().to_owned();
         name.push(IGNORE_FILE);
@@ -213,11 +275,13 @@ fn ignore_rules(root: &Path, dockerfile: Option<&Path>) -> Result<IgnoreRules, C
                 Err(_) if !bytes.contains(&0) => String::from_utf8_lossy(&bytes).into_owned(),
                 Err(error) => return Err(unreadable(&path)(io::Error::other(error))),
             };
-            return IgnoreRules::parse(&text)
-                .map_err(|error| ContextError::Pattern { path, error });
+            return match IgnoreRules::parse(&text) {
+                Ok(rules) => Ok((path, rules)),
+                Err(error) => Err(ContextError::Pattern { path, error }),
+            };
         }
     }
-    Ok(IgnoreRules::default())
+    Ok((root.join(IGNORE_FILE), IgnoreRules::default()))
 }
 
 /// Keeps modification times, as Docker does. The engine's cache ignores them, but compilers with a
@@ -265,7 +329,7 @@ mod tests {
 
     fn packed(directory: &Path, dockerfile: &Dockerfile) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let archive = Archive::scan(directory, dockerfile).unwrap();
+        let archive = Archive::scan(directory, dockerfile, None).unwrap();
         Archive::write(&[archive], &mut bytes).unwrap();
         bytes
     }
@@ -307,7 +371,7 @@ mod tests {
             assert_eq!(names(root, &Dockerfile::Default), "Dockerfile");
         }
         fs::write(root.join(IGNORE_FILE), b".\0\0\0*\0\0\0").unwrap();
-        let error = Archive::scan(root, &Dockerfile::Default).unwrap_err();
+        let error = Archive::scan(root, &Dockerfile::Default, None).unwrap_err();
         assert!(error.to_string().contains("save it as UTF-8"), "{error}");
     }
 
@@ -329,7 +393,7 @@ mod tests {
             ".dockerignore b .swarmr.Dockerfile"
         );
         symlink("../prod.Dockerfile", context.join("dockerfile")).unwrap();
-        let linked = Archive::scan(&context, &Dockerfile::Default).unwrap();
+        let linked = Archive::scan(&context, &Dockerfile::Default, None).unwrap();
         assert_eq!(linked.dockerfile_name, ADDED_DOCKERFILE);
         assert_eq!(linked.dockerfile, b"FROM a");
     }
@@ -365,7 +429,7 @@ mod tests {
         let directory = directory(&[("Dockerfile", "FROM a")]);
         let sparse = File::create(directory.path().join("dump")).unwrap();
         sparse.set_len(MAX_CONTEXT_BYTES).unwrap();
-        let error = Archive::scan(directory.path(), &Dockerfile::Default).unwrap_err();
+        let error = Archive::scan(directory.path(), &Dockerfile::Default, None).unwrap_err();
         assert!(matches!(error, ContextError::TooLarge(_)), "{error}");
     }
 }

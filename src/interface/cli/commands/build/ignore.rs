@@ -32,7 +32,7 @@ enum SyntaxError {
 pub(crate) struct IgnoreRules(Vec<Pattern>);
 
 #[derive(Debug)]
-struct Pattern {
+pub(super) struct Pattern {
     /// Whether it starts with `!`, and so includes what it matches.
     is_exception: bool,
     text: String,
@@ -99,6 +99,11 @@ impl IgnoreRules {
         verdict
     }
 
+    /// Returns whether an exception [names](Pattern::names) `path`.
+    pub(super) fn asks_for(&self, path: &str) -> bool {
+        self.0.iter().any(|it| it.is_exception && it.names(path))
+    }
+
     /// Returns whether an exception could include something below an ignored directory.
     pub(crate) fn has_exception_below(&self, directory: &str) -> bool {
         let directory = format!("{directory}/");
@@ -110,7 +115,34 @@ impl IgnoreRules {
     }
 }
 
+/// Returns the pattern for a path, in which only `*` stays a wildcard.
+pub(super) fn escaped(path: &str) -> String {
+    let mut pattern = String::new();
+    for char in path.chars() {
+        if char != '*' && SPECIAL.contains(&char) {
+            pattern.push('\\');
+        }
+        pattern.push(char);
+    }
+    pattern
+}
+
 impl Pattern {
+    /// Parses a source of `COPY`, which has the same wildcards.
+    pub(super) fn of_source(source: &str) -> Option<Self> {
+        Self::parse(&format!("/{source}")).ok()
+    }
+
+    /// Returns whether it matches `path` by its name, as `.env*` does, and `*` or `*.txt` do not.
+    pub(super) fn names(&self, path: &str) -> bool {
+        let name = self.text.rsplit('/').next().unwrap_or_default();
+        !name.starts_with('*') && self.matches(path)
+    }
+
+    pub(super) fn is_below(&self, directory: &str) -> bool {
+        self.text.starts_with(&format!("{directory}/"))
+    }
+
     fn parse(line: &str) -> Result<Self, SyntaxError> {
         let exception = line.strip_prefix('!').map(str::trim);
         if exception == Some("") {
@@ -125,7 +157,7 @@ impl Pattern {
     }
 
     /// Tracks every position that the tokens so far can reach, so that no pattern takes exponential time.
-    fn matches(&self, path: &str) -> bool {
+    pub(super) fn matches(&self, path: &str) -> bool {
         if let Some(Token::Literal(end)) = self.tokens.last()
             && !path.ends_with(end.as_str())
         {

@@ -11,16 +11,19 @@ use swarmr_api_types::build::{
     BuildEvent, BuildRequest, BuildSecret, BuiltImage, MAX_SECRET_BYTES, NamedContext,
 };
 use swarmr_client::{BuildEvents, ClientError};
-use swarmr_compose::{AdditionalContext, BuildOptions, Dockerfile, is_remote_context};
+use swarmr_compose::{
+    AdditionalContext, BuildOptions, Dockerfile, PrivateFiles, is_remote_context,
+};
 
 use super::archive::{Archive, ContextError};
+use super::left_out::{self, Needs};
 use super::log::BuildLog;
 use super::ssh::{SshAgents, SshSource};
 use crate::commands::pipe;
 use crate::connect::context::Context;
 use crate::connect::login;
 use crate::output::failure::{Exit, Failure};
-use crate::output::{familiar_image, short_id, size_or_unknown};
+use crate::output::{familiar_image, safe_format, short_id, size_or_unknown};
 
 /// What a builder may be, which is not known before the build.
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
@@ -37,8 +40,13 @@ pub(crate) struct BuildJob {
 }
 
 impl BuildJob {
-    /// Prepares a build of the image `name`, without contacting the cluster.
-    pub(crate) fn new(name: &str, options: &BuildOptions) -> Result<Self, Failure> {
+    /// Prepares a build of the image `name`, without contacting the cluster. Without `private`, it gets
+    /// the same files as in Docker.
+    pub(crate) fn new(
+        name: &str,
+        options: &BuildOptions,
+        private: Option<&PrivateFiles>,
+    ) -> Result<Self, Failure> {
         let mut request = BuildRequest {
             name: name.to_owned(),
             args: options.args.clone(),
@@ -71,7 +79,7 @@ impl BuildJob {
                 }
             }
         } else {
-            let scanned = Archive::scan(Path::new(&options.context), &options.dockerfile)?;
+            let scanned = Archive::scan(Path::new(&options.context), &options.dockerfile, private)?;
             request.dockerfile.clone_from(&scanned.dockerfile_name);
             archive = Some(scanned);
         }
@@ -82,7 +90,7 @@ impl BuildJob {
             ssh: BTreeMap::new(),
         };
         for (name, source) in &options.additional_contexts {
-            job.add_context(name, source)?;
+            job.add_context(name, source, private)?;
         }
         for (id, path) in &options.ssh {
             job.ssh
@@ -92,11 +100,16 @@ impl BuildJob {
         Ok(job)
     }
 
-    fn add_context(&mut self, name: &str, source: &AdditionalContext) -> Result<(), Failure> {
+    fn add_context(
+        &mut self,
+        name: &str,
+        source: &AdditionalContext,
+        private: Option<&PrivateFiles>,
+    ) -> Result<(), Failure> {
         let source = match source {
             AdditionalContext::Directory(path) => {
                 let prefix = format!(".swarmr.context.{}", self.directories.len());
-                let archive = Archive::scan_additional(Path::new(path), &prefix)?;
+                let archive = Archive::scan_additional(Path::new(path), &prefix, private)?;
                 self.directories.push(archive);
                 NamedContext::Directory(prefix)
             }
@@ -132,6 +145,39 @@ impl BuildJob {
     pub(crate) fn source_directories(&self) -> Vec<PathBuf> {
         let dockerfile = self.archive.as_ref().map_or(&[][..], |it| &it.dockerfile);
         source_directories(dockerfile, &self.request.target)
+    }
+
+    /// Returns an error for each private file that a local Dockerfile uses and does not get.
+    pub(crate) fn missed_files(&self) -> BTreeSet<String> {
+        let Some(main) = &self.archive else {
+            return BTreeSet::new();
+        };
+        let mut missed = BTreeSet::new();
+        for architecture in ARCHITECTURES {
+            let inputs = Inputs::of(&main.dockerfile, &self.request, architecture);
+            let needs = Needs {
+                reads: &inputs.reads,
+                args: self.request.args.keys().map(String::as_str).collect(),
+            };
+            missed.extend(needs.missed(main, None));
+            for (name, source) in &self.request.contexts {
+                if let NamedContext::Directory(prefix) = source
+                    && let Some(archive) = self
+                        .directories
+                        .iter()
+                        .find(|it| it.prefix == Path::new(prefix))
+                {
+                    missed.extend(needs.missed(archive, Some(name.as_str())));
+                }
+            }
+        }
+        missed
+    }
+
+    /// Returns a line for each context of which private files are left out.
+    pub(crate) fn left_out(&self) -> Vec<String> {
+        let archives = self.archive.iter().chain(&self.directories);
+        archives.filter_map(left_out::note).collect()
     }
 
     pub(super) fn add_base(&mut self, name: String, base: &BuiltImage) {
@@ -185,6 +231,8 @@ impl BuildJob {
             namespace.clone_into(&mut self.request.namespace);
         }
         let mut log = BuildLog::new(context, is_quiet);
+        let notes = self.left_out();
+        notes.iter().for_each(|note| log.line(note));
         let archives: Vec<Archive> = self.archive.into_iter().chain(self.directories).collect();
         let contents = describe(&archives);
         let has_archive = self.request.has_archive();
@@ -211,12 +259,18 @@ impl BuildJob {
             Ok(events) => follow(context, events, &agents, &contents, &mut log).await,
             Err(error) => Err(interruption(error)),
         };
-        let built = built.map_err(|failure| match packed.try_recv() {
+        let built = built.map_err(|mut failure| match packed.try_recv() {
             Ok(error) if error.kind() != io::ErrorKind::BrokenPipe => {
                 Failure::error(format!("cannot read {error}")).next(IGNORE_HINT)
             }
             _ => {
                 log.print_kept();
+                // A script of the build may have needed one of these files.
+                if failure.exit == Exit::Error {
+                    for note in &notes {
+                        failure.message.push(&safe_format!("\n  {}", note));
+                    }
+                }
                 failure
             }
         })?;

@@ -1,14 +1,17 @@
 //! `swarmr build`, and the parts of it that `run --build` and `stack deploy --build` share.
 //!
 //! `job` runs one build. `archive` packs its context by the rules in `ignore`, `ssh` serves its
-//! keys, and `log` prints its output. `graph` runs the builds of a stack in their `order`.
+//! keys, and `log` prints its output. A deployment leaves out the files of `private`, which `left_out`
+//! reports. `graph` runs the builds of a stack in their `order`.
 
 mod archive;
 pub(crate) mod graph;
 pub(crate) mod ignore;
 mod job;
+pub(crate) mod left_out;
 mod log;
 mod order;
+pub(crate) mod private;
 mod ssh;
 pub(crate) mod values;
 
@@ -19,7 +22,6 @@ use swarmr_api_types::build::BuiltImage;
 use swarmr_compose::{BuildOptions, Dockerfile, PinnedImage, image_name, is_remote_context};
 use swarmr_spec::{image, parse};
 
-use self::archive::Archive;
 pub(crate) use self::job::BuildJob;
 use self::values::{BuildArg, SecretOption};
 use crate::connect::context::Context;
@@ -29,17 +31,6 @@ use crate::output::failure::Failure;
 /// The tag of an image that the user has not named. With `latest`, building a directory called
 /// `nginx` would replace that image for the whole cluster.
 const DEFAULT_TAG: &str = "build";
-
-/// Returns those of `files` that a build would send. The build itself reports an unusable context.
-pub(crate) fn files_in_context(options: &BuildOptions, files: &[String]) -> Vec<String> {
-    let archive =
-        Archive::scan(Path::new(&options.context), &options.dockerfile).unwrap_or_default();
-    files
-        .iter()
-        .filter(|file| archive.contains(file))
-        .cloned()
-        .collect()
-}
 
 const EXAMPLES: &str = "Examples:
   # Build the current directory, and run the result
@@ -122,7 +113,7 @@ pub(crate) async fn run(context: &Context, args: BuildArgs) -> Result<(), Failur
         pull: args.pull,
         ..BuildOptions::default()
     };
-    let mut job = BuildJob::new(&name, &options)?;
+    let mut job = BuildJob::new(&name, &options, None)?;
     if args.with_registry_auth {
         job.add_registry_auth().await?;
     }

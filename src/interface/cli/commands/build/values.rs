@@ -92,6 +92,15 @@ pub(crate) fn read_secrets(secrets: &[SecretOption]) -> Result<BTreeMap<String, 
 }
 
 impl SecretOption {
+    /// Returns the file that it may be read from.
+    pub(crate) fn file(&self) -> Option<PathBuf> {
+        match &self.source {
+            SecretSource::File(path) => Some(path.clone()),
+            SecretSource::Variable(_) => None,
+            SecretSource::Either => Some(PathBuf::from(&self.id)),
+        }
+    }
+
     fn read(&self) -> Result<Vec<u8>, Failure> {
         let id = &self.id;
         let variable = |name: &str| std::env::var_os(name).map(|value| value.into_vec());

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_client::deploy::{DeployMode, files_of};
-use swarmr_compose::{Finding, Stack, StackBuild, summarize};
+use swarmr_compose::{Finding, PrivateFiles, Stack, StackBuild, summarize};
 use swarmr_spec::image::familiar;
 use swarmr_spec::policy::RestartCondition;
 
-use crate::commands::build::BuildJob;
+use super::private_files;
+use super::source::Source;
 use crate::commands::build::graph::{BuildGraph, SharedBuild, about};
 use crate::commands::build::values::{self, BuildArg};
+use crate::commands::build::{BuildJob, left_out};
 use crate::connect::context::Context;
 use crate::output::SafeText;
 use crate::output::failure::Failure;
@@ -32,6 +34,8 @@ pub(super) struct BuildFlags {
     pull: bool,
     #[arg(skip)]
     pub(super) refuses_hidden_source: bool,
+    #[arg(skip)]
+    private_files: PrivateFiles,
 }
 
 /// The options of the command that also apply to its builds.
@@ -42,6 +46,18 @@ pub(super) struct BuildSettings {
 }
 
 impl BuildFlags {
+    /// Finds the files of the project that the stack's builds do not get.
+    pub(super) fn find_private_files(
+        &mut self,
+        source: &mut Source,
+        stack: &Stack,
+    ) -> Result<(), Failure> {
+        if self.build && !stack.builds.is_empty() {
+            self.private_files = private_files::find(source)?;
+        }
+        Ok(())
+    }
+
     /// Runs the stack's builds, and records their images in it. Without `--build`, only reports that
     /// there are some.
     pub(super) async fn run(
@@ -80,8 +96,11 @@ impl BuildFlags {
         if self.refuses_hidden_source {
             check_volumes(stack, &builds)?;
         }
+        left_out::refuse(builds.iter().flat_map(|it| it.job.missed_files()).collect())?;
+        let notes = BTreeSet::from_iter(builds.iter().flat_map(|it| it.job.left_out()));
         let graph = BuildGraph::new(builds)?;
         if settings.mode == DeployMode::DryRun {
+            notes.iter().for_each(|note| context.say(note));
             if !stack.builds.is_empty() {
                 context.say("a dry run does not build, so it cannot show whether images change");
             }
@@ -108,7 +127,7 @@ impl BuildFlags {
         options.args.extend(values::resolve_args(&self.build_arg));
         options.no_cache |= self.no_cache;
         options.pull |= self.pull;
-        let mut job = BuildJob::new(&build.image, &options)?;
+        let mut job = BuildJob::new(&build.image, &options, Some(&self.private_files))?;
         if settings.with_registry_auth {
             job.add_registry_auth().await?;
         }

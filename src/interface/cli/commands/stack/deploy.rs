@@ -85,8 +85,10 @@ pub(crate) struct DiffArgs {
     images: ImageFlags,
 }
 
-pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
-    let (stack, source) = args.flags.source.stack_and_source(context, &args.stack)?;
+pub(super) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), Failure> {
+    let mut files = args.flags.source.open(context, &args.stack)?;
+    let (stack, source) = files.stack_and_source(context)?;
+    args.flags.build.find_private_files(&mut files, &stack)?;
     if args.flags.build.build && stack.builds.is_empty() {
         context.say("warning: nothing is built, because no service has \"build\"");
     }
@@ -160,7 +162,10 @@ pub(super) async fn release(
 }
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
-    let (mut stack, source) = args.source.stack_and_source(context, &args.stack)?;
+    let (mut stack, source) = args
+        .source
+        .open(context, &args.stack)?
+        .stack_and_source(context)?;
     if let Ok(last) = last_source(context, &args.stack).await
         && last.files.iter().any(|file| file.path == GENERATED_FILE)
     {

@@ -8,6 +8,7 @@ mod history;
 mod images;
 mod list;
 pub(super) mod log_tail;
+mod private_files;
 mod release;
 mod remove;
 pub(crate) mod rollback;

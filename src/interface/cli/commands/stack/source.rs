@@ -78,19 +78,6 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
 }
 
 impl SourceFlags {
-    /// Loads the stack into the selected namespace, and prints its warnings. Also returns what a release keeps
-    /// of the files.
-    pub(super) fn stack_and_source(
-        &self,
-        context: &Context,
-        name: &str,
-    ) -> Result<(Stack, ReleaseSource), Failure> {
-        let mut source = self.open(context, name)?;
-        let stack = source.stack(context)?;
-        let kept = source.load_with(&IgnoreWarnings, swarmr_compose::release_source)?;
-        Ok((stack, kept))
-    }
-
     pub(super) fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
         let source = self.find(name)?;
         let source = source
@@ -243,16 +230,22 @@ pub(crate) struct Source {
     pub(crate) default_env_files: Vec<String>,
     /// The Compose file, if none was chosen.
     default_file: Option<String>,
-    pub(super) files: Files,
+    files: Files,
 }
 
 impl Source {
-    fn stack(&mut self, context: &Context) -> Result<Stack, Failure> {
+    /// Loads the stack into the selected namespace, and prints its warnings. Also returns what a release keeps
+    /// of the files.
+    pub(super) fn stack_and_source(
+        &mut self,
+        context: &Context,
+    ) -> Result<(Stack, ReleaseSource), Failure> {
         let mut stack = self.load_with(context, swarmr_compose::convert)?;
         if let Some(namespace) = context.scope.name() {
             stack.qualify(namespace, context.scope.shared_networks());
         }
-        Ok(stack)
+        let kept = self.load_with(&IgnoreWarnings, swarmr_compose::release_source)?;
+        Ok((stack, kept))
     }
 
     /// Calls `load` repeatedly, reading the files that it requests, until it succeeds or fails.

@@ -131,7 +131,7 @@ pub(super) struct Lists {
     env: Vec<String>,
     /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
-    env_file: Vec<PathBuf>,
+    pub(super) env_file: Vec<PathBuf>,
     /// Mount a volume, a host path or a tmpfs: type=bind,source=/a,target=/b,readonly
     #[arg(long, value_name = "MOUNT", value_parser = parse::mount, help_heading = heading::MOUNTS)]
     pub(super) mount: Vec<Mount>,

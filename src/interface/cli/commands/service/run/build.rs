@@ -3,12 +3,12 @@
 use clap::Args;
 use swarmr_api_types::Service;
 use swarmr_client::deploy::pin_built;
-use swarmr_compose::BuildOptions;
+use swarmr_compose::{BuildOptions, PrivateFiles};
 use swarmr_spec::{ServiceSpec, image};
 
 use super::RunArgs;
 use crate::commands::build::values::{self, BuildArg, SecretOption};
-use crate::commands::build::{self, BuildJob};
+use crate::commands::build::{self, BuildJob, left_out};
 use crate::commands::service::flags::placement;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
@@ -74,7 +74,14 @@ impl SourceBuild {
             pull: args.unsupported.pull.take_if(|it| it == "always").is_some(),
             ..BuildOptions::default()
         };
-        let mut job = BuildJob::new(&image, &options)?;
+        let secrets = flags.build_secret.iter().filter_map(SecretOption::file);
+        let secrets = secrets.chain(args.service.lists.env_file.clone());
+        let private = PrivateFiles {
+            secrets: secrets.map(|file| file.display().to_string()).collect(),
+            ..PrivateFiles::default()
+        };
+        let mut job = BuildJob::new(&image, &options, Some(&private))?;
+        left_out::refuse(job.missed_files())?;
         if args.service.common.with_registry_auth {
             job.add_registry_auth().await?;
         }
@@ -104,6 +111,10 @@ impl SourceBuild {
         spec: &mut ServiceSpec,
         existing: Option<&Service>,
     ) {
+        self.job
+            .left_out()
+            .iter()
+            .for_each(|note| context.say(note));
         context.say("a dry run does not build, so it cannot show whether the image changes");
         let Some(deployed) = existing.map(|service| &service.spec.task_template) else {
             return;

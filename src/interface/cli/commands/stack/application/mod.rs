@@ -99,9 +99,7 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
             ));
         }
     }
-    if let Some(environment) = &application.environment {
-        report::warn_of_production_files(context, environment, &source.files, &stack.builds);
-    }
+    flags.build.find_private_files(&mut source, &stack)?;
     let services = stack.services.clone();
     // Before, while the data still exists, and after, when the new images are known.
     let mut risks = report::Risks::new(context, &name, &services);

@@ -10,14 +10,11 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use swarmr_client::api;
 use swarmr_client::deploy::{label_of, stack_services};
-use swarmr_compose::application::Environment;
-use swarmr_compose::{Files, StackBuild};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Healthcheck;
 use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::service::Protocol;
 
-use crate::commands::build::files_in_context;
 use crate::connect::context::Context;
 use crate::output::word;
 
@@ -181,32 +178,6 @@ pub(super) fn is_provided_for(spec: &ServiceSpec, path: &str) -> bool {
         .chain(tmpfs);
     targets.any(|target| Path::new(target) == Path::new(path))
         || spec.path_backup(path) == Some(Setting::Off)
-}
-
-/// Warns about production's env files and secrets that `COPY . .` would put into an environment's image.
-pub(super) fn warn_of_production_files(
-    context: &Context,
-    environment: &Environment,
-    requested: &Files,
-    builds: &[StackBuild],
-) {
-    let mut files = environment.production.env_files.clone();
-    // The loader has looked for a counterpart of each of them.
-    for suffix in &environment.suffixes {
-        let originals = requested
-            .keys()
-            .filter_map(|path| path.strip_suffix(suffix.as_str())?.strip_suffix('.'));
-        files.extend(originals.map(str::to_owned));
-    }
-    let sent = builds
-        .iter()
-        .flat_map(|build| files_in_context(&build.options, &files));
-    for file in BTreeSet::from_iter(sent) {
-        context.say(&format!(
-            "warning: {file} is production's, and the build can copy it into this environment's image: \
-             add it to .dockerignore"
-        ));
-    }
 }
 
 /// Prints the published ports, those of web servers as URLs.
