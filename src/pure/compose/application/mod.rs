@@ -12,6 +12,7 @@ mod life_cycle;
 mod mounts;
 mod ports;
 mod readiness;
+mod unsupported;
 
 use std::collections::BTreeSet;
 
@@ -104,6 +105,7 @@ impl Application {
                 separation.apply(&mut project, &source.variables);
             }
             ports::bind_databases_to_loopback(&mut project.tree, findings);
+            unsupported::refuse(&project.tree, findings);
             env_files::require_present(&mut project.tree, file_set);
             self.pin_shared_volumes(&mut project.tree, request, findings);
             self.set_life_cycle(&mut project.tree, request);

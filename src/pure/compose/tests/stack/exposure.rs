@@ -164,3 +164,17 @@ fn a_port_without_an_address_does_not_bypass_a_protected_route() {
         assert_eq!(explains, is_refused.then_some(true), "{file}");
     }
 }
+
+#[test]
+fn keys_that_would_misplace_data_or_traffic_are_refused() {
+    for (key, value) in [
+        ("network_mode", "'container:vpn'"),
+        ("volumes_from", "[db]"),
+        ("volume_driver", "nfs"),
+    ] {
+        let findings = project(&web(&format!("{key}: {value}")), Vec::new()).unwrap_err();
+        let errors = errors(&findings);
+        assert!(errors.len() == 1 && errors[0].contains(key), "{findings}");
+    }
+    project(&web("volume_driver: local"), Vec::new()).unwrap();
+}
