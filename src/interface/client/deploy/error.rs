@@ -21,6 +21,10 @@ pub enum DeployError {
         "service {service} has no image yet: build it from the directory of the Compose file with \"swarmr stack deploy --build {stack}\""
     )]
     NotBuilt { service: String, stack: String },
+    #[error(
+        "service {service} becomes a container of {owner}, and would also go on running on its own: remove it, or deploy with --prune"
+    )]
+    Joined { service: String, owner: String },
     #[error("timed out: {left} tasks of removed services have not stopped")]
     TimedOut { left: usize },
     /// Progress could not be reported, for example because standard output is closed.

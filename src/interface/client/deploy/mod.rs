@@ -64,21 +64,24 @@ async fn prepare(
     change_log: &ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     let existing = stack_services(options.client, &stack.name).await?;
+    if !options.prunes {
+        check_joined_services(stack, &existing)?;
+    }
     traefik::warn_about_labels(options.client, stack, change_log).await?;
     let built = BuiltImages::substitute(options, stack, &existing, change_log).await?;
     images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
-    let is_obsolete = |service: &&Service| !stack.defines(&service.spec.name);
-    for service in existing
-        .iter()
-        .filter(is_obsolete)
-        .filter(|_| !options.prunes)
-    {
-        let name = &service.spec.name;
+    Ok(())
+}
+
+/// Refuses to run a service twice, on its own and as a container of another.
+fn check_joined_services(stack: &Stack, existing: &[Service]) -> Result<(), DeployError> {
+    let names = existing.iter().map(|service| &service.spec.name);
+    for name in names.filter(|name| !stack.defines(name)) {
         if let Some(owner) = joined_service(stack, name) {
-            change_log.say(&format!(
-                "warning: service {name} is now a container of {owner}, but also still runs on its own: \
-                 remove it, or deploy with --prune"
-            ));
+            return Err(DeployError::Joined {
+                service: name.clone(),
+                owner: owner.to_owned(),
+            });
         }
     }
     Ok(())
