@@ -66,6 +66,13 @@ fn short_names_stay_in_their_environment() -> Result<()> {
         let refused = swarmr(line)?;
         assert_eq!(refused.code, Some(3), "{refused}");
     }
+
+    swarmr("secret create key key")?.ok()?;
+    let ambiguous = swarmr("secret update key compose.yaml")?;
+    assert!(
+        ambiguous.code == Some(4) && ambiguous.stderr.contains("stack shop uses shop_key"),
+        "{ambiguous}"
+    );
     Ok(())
 }
 

@@ -170,9 +170,12 @@ pub(super) async fn file(
     }
     match own {
         Some(own) if has_environment(args) || !names.contains(&literal) => return Ok(own.clone()),
-        Some(own) if *own != literal => context.say(&format!(
-            "warning: this changes {literal}, but stack {stack} uses {own}"
-        )),
+        Some(own) if used.contains(own) && !used.contains(&literal) => {
+            let message = format!("{literal} exists, but stack {stack} uses {own}");
+            return Err(Failure::new(Exit::Conflict, message).next(format!(
+                "Name {own} to change the stack's value, or give the ID of {literal}."
+            )));
+        }
         None if has_environment(args) && !used.contains(&literal) => return Ok(base),
         _ => {}
     }
