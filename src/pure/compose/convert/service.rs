@@ -99,7 +99,10 @@ pub(super) fn service<'a>(
     if scope.run_once.contains(name) || spec.declared_kind() == Some(ServiceKind::Job) {
         deploy::run_once(&mut spec, &fields);
     }
-    if owner.is_none() && !spec.mode.is_job() && !scope.run_once.contains(name) {
+    let is_job = spec.mode.is_job()
+        || scope.run_once.contains(name)
+        || spec.declared_kind() == Some(ServiceKind::Job);
+    if owner.is_none() && !is_job {
         let readiness = scope.readiness.get(name).cloned();
         spec.swarmr.get_or_insert_default().readiness = readiness.map(Box::new);
     }
