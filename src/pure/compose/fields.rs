@@ -146,7 +146,7 @@ impl<'a> Fields<'a> {
     }
 
     pub(crate) fn duration(&mut self, key: &'static str) -> Option<swarmr_spec::Nanos> {
-        self.parsed(key, parse::duration)
+        self.parsed(key, parse::compose_duration)
     }
 
     /// Consumes an enum value. `words` maps each keyword to its value.

@@ -308,7 +308,7 @@ fn to_api_json(node: &Node, key: &str) -> Json {
         }
         Value::Text { text, quoted } => {
             if DURATIONS.contains(&key)
-                && let Ok(length) = parse::duration(text)
+                && let Ok(length) = parse::compose_duration(text)
             {
                 return length.0.into();
             }

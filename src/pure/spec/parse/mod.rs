@@ -26,7 +26,7 @@ pub use pairs::{
     placement_preference, scale, sysctl, ulimit,
 };
 pub use port::{PortRequest, PortToRemove, Ports, PortsToRemove, port, ports_to_remove};
-pub use quantity::{bytes, count, cpus, duration, error_rate, ratio};
+pub use quantity::{bytes, compose_duration, count, cpus, duration, error_rate, ratio};
 
 /// An error from parsing a command-line value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -5,13 +5,22 @@ use crate::time::Nanos;
 
 /// Parses a non-negative duration as a sum of numbers with units: `1h30m`, `1.5s`, `200ms` or `0`.
 pub fn duration(text: &str) -> Result<Nanos, ParseError> {
-    let invalid = || {
-        ParseError::new(
-            "duration",
-            text,
-            "numbers with a unit of ns, us, ms, s, m or h, such as 10s or 1h30m",
-        )
+    sum_of_units(text, false)
+}
+
+/// Like [`duration`], but also with days and weeks, as in Compose. That function cannot have them, because
+/// all managers must read the durations in labels alike.
+pub fn compose_duration(text: &str) -> Result<Nanos, ParseError> {
+    sum_of_units(text, true)
+}
+
+fn sum_of_units(text: &str, has_days: bool) -> Result<Nanos, ParseError> {
+    let allowed = if has_days {
+        "numbers with a unit of ns, us, ms, s, m, h, d or w, such as 10s or 1h30m"
+    } else {
+        "numbers with a unit of ns, us, ms, s, m or h, such as 10s or 1h30m"
     };
+    let invalid = || ParseError::new("duration", text, allowed);
     if text == "0" {
         return Ok(Nanos::ZERO);
     }
@@ -36,6 +45,8 @@ pub fn duration(text: &str) -> Result<Nanos, ParseError> {
             "s" => 1_000_000_000,
             "m" => 60_000_000_000,
             "h" => 3_600_000_000_000,
+            "d" if has_days => 24 * 3_600_000_000_000,
+            "w" if has_days => 7 * 24 * 3_600_000_000_000,
             _ => return Err(invalid()),
         };
         total = scale_decimal(number, unit)
@@ -189,6 +200,19 @@ mod tests {
             "invalid duration \"5d\": expected numbers with a unit of ns, us, ms, s, m or h, \
              such as 10s or 1h30m"
         );
+    }
+
+    #[test]
+    fn compose_also_has_days_and_weeks() {
+        for (text, same) in [
+            ("1d", "24h"),
+            ("1.5d", "36h"),
+            ("1w2d3h", "219h"),
+            ("90s", "90s"),
+        ] {
+            assert_eq!(compose_duration(text), duration(same), "{text}");
+        }
+        assert!(compose_duration("1y").is_err());
     }
 
     #[test]

@@ -263,6 +263,8 @@ OTHER = lines(r"""
     ports: [{target: 80, app_protocol: http}]
     attach: "true" ;; develop: {watch: [{path: ., action: rebuild}]}
     volumes: ['/a:/a:cached']
+    stop_grace_period: 1w2d ;; healthcheck: {interval: 1d, start_period: 1.5d}
+    deploy: {update_config: {delay: 1d, monitor: 1w}, restart_policy: {delay: 1d12h, window: 1w}}
     restart: no
     scale: 2
     scale: "2" ;; deploy: {replicas: 2}
