@@ -9,7 +9,7 @@ use swarmr_spec::namespace::short_name;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::{Labels, Protocol, PublishMode};
 use swarmr_spec::{ContainerSpec, ServiceSpec};
-use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
+use swarmr_state::objects::task_labels::{SHORT_NAME_LABEL, selectable_label};
 
 use super::template::quantities;
 use crate::json::compact;
@@ -19,6 +19,8 @@ pub(crate) fn labels(spec: &ServiceSpec, namespace: &str) -> Labels {
     let mut labels = spec.labels.clone();
     let name = short_name(namespace, &spec.name);
     labels.insert(SHORT_NAME_LABEL.to_owned(), name.to_owned());
+    let (key, value) = selectable_label(name);
+    labels.insert(key.to_owned(), value);
     labels
 }
 

@@ -7,7 +7,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::SERVICE_ANNOTATION;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_spec::{Mode, UpdateOrder, kubernetes};
-use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
+use swarmr_state::objects::task_labels::selectable_label;
 use swarmr_state::{Service, State};
 
 use super::job::newest_run;
@@ -32,9 +32,8 @@ pub(super) fn object(state: &State, service: &Service, kind: Kind, key: (&str, &
         .set(json!({SERVICE_ANNOTATION: service.id}));
 
     let mut spec = workload.spec();
-    spec.selector()
-        .match_labels()
-        .insert(SHORT_NAME_LABEL, name);
+    let (label, value) = selectable_label(name);
+    spec.selector().match_labels().insert(label, value.as_str());
     spec.template().set(pod_template(native, namespace));
     let policy = state.update_policy(native);
     let at_once = policy

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Findings, MAX_CONFIG_BYTES, MAX_FILE_NAME_LENGTH, Problem, SECRET_BYTES_LIMIT, is_name_char,
+    name_limit,
 };
 use crate::config::Templating;
 use crate::file::{FileKind, FileReference};
@@ -14,7 +15,8 @@ const EMPTY_FIX: &str = "it is empty, so fill its file or variable";
 /// Returns all validation errors of a config.
 pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
     let mut findings = Findings::default();
-    check_name("Name", FileKind::Config, &spec.name, &mut findings);
+    let limit = name_limit(&spec.labels, MAX_FILE_NAME_LENGTH);
+    check_name("Name", FileKind::Config, &spec.name, limit, &mut findings);
     let length = spec.data.0.len();
     if length == 0 || length > MAX_CONFIG_BYTES {
         findings.add(
@@ -35,7 +37,8 @@ pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
 /// Returns all validation errors of a secret. They never quote its data.
 pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
     let mut findings = Findings::default();
-    check_name("Name", FileKind::Secret, &spec.name, &mut findings);
+    let limit = name_limit(&spec.labels, MAX_FILE_NAME_LENGTH);
+    check_name("Name", FileKind::Secret, &spec.name, limit, &mut findings);
     let length = spec.data.expose().len();
     if length == 0 || length >= SECRET_BYTES_LIMIT {
         findings.add(
@@ -49,16 +52,22 @@ pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
     findings.problems
 }
 
-pub(super) fn check_name(field: &str, kind: FileKind, name: &str, findings: &mut Findings) {
+pub(super) fn check_name(
+    field: &str,
+    kind: FileKind,
+    name: &str,
+    limit: usize,
+    findings: &mut Findings,
+) {
     let has_valid_edges = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.ends_with(|last: char| last.is_ascii_alphanumeric());
-    if !has_valid_edges || name.len() > MAX_FILE_NAME_LENGTH || !name.chars().all(is_name_char) {
+    if !has_valid_edges || name.len() > limit || !name.chars().all(is_name_char) {
         findings.name(
             field,
             name,
             is_name_char,
             &format!(
-                "invalid {} name: only 64 [a-zA-Z0-9-_.] characters allowed, and the start and \
+                "invalid {} name: only {limit} [a-zA-Z0-9-_.] characters allowed, and the start and \
                  end character must be [a-zA-Z0-9]",
                 kind.word()
             ),

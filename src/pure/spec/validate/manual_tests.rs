@@ -57,6 +57,10 @@ fn spec_limits_are_current() {
         .figures("| Config |", &[bytes(super::MAX_CONFIG_BYTES)])
         .figures("or network name", &[count(super::MAX_LABEL_LENGTH)])
         .figures("or config name", &[count(super::MAX_FILE_NAME_LENGTH)])
+        .figures(
+            "| Those names in a stack",
+            &[count(super::MAX_STACK_OBJECT_NAME_LENGTH)],
+        )
         .figures("| Revisions per", &[count(extension::MAX_REVISIONS)])
         .assert_current();
 }

@@ -43,7 +43,7 @@ use serde::{Deserialize, Serialize};
 use crate::Nanos;
 use crate::budget::Budget;
 use crate::parse::ParseError;
-use crate::service::Labels;
+use crate::service::{Labels, STACK_LABEL};
 
 pub use files::{template_warnings, validate_config, validate_secret};
 pub use launch::allow_stored;
@@ -70,6 +70,9 @@ pub const MAX_CONFIG_BYTES: usize = 1_000 << 10;
 pub const SECRET_BYTES_LIMIT: usize = 500 << 10;
 const MAX_LABEL_LENGTH: usize = 63;
 const MAX_FILE_NAME_LENGTH: usize = 64;
+/// The limit for the objects of a stack, whose names have its prefix. Containers use the names without
+/// it. With a task's suffix, such a name must still fit into the 255 bytes of a file name.
+const MAX_STACK_OBJECT_NAME_LENGTH: usize = 160;
 
 /// A validation error or warning.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -213,6 +216,15 @@ pub fn is_dns_label(text: &str) -> bool {
             .all(|char| matches!(char, 'a'..='z' | '0'..='9' | '-'))
         && !text.starts_with('-')
         && !text.ends_with('-')
+}
+
+/// Returns the greatest length of the name of an object with these labels. `alone` is Docker's limit.
+fn name_limit(labels: &Labels, alone: usize) -> usize {
+    if labels.contains_key(STACK_LABEL) {
+        MAX_STACK_OBJECT_NAME_LENGTH
+    } else {
+        alone
+    }
 }
 
 pub(crate) fn is_name_char(char: char) -> bool {

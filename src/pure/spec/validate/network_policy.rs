@@ -22,7 +22,7 @@ pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
     if spec.kubernetes {
         check_owned_name(&spec.name, &mut findings)
     } else {
-        check_service_name(&spec.name, &mut findings)
+        check_service_name(&spec.name, &spec.labels, &mut findings)
     }
     findings.labels(&spec.labels);
     check_unknown_fields("", &spec.other, &mut findings);

@@ -2,10 +2,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{Findings, MAX_LABEL_LENGTH, Problem, is_name_char, quoted};
+use super::{Findings, MAX_LABEL_LENGTH, Problem, is_name_char, name_limit, quoted};
 use crate::image::COLLECTION_LABEL;
 use crate::local_network::LocalNetworkSpec;
 use crate::network::{IpamConfig, Subnet, is_nodes_own};
+use crate::service::Labels;
 use crate::subnet6::Subnet6;
 use crate::taint::{self, Taint};
 use crate::{NetworkSpec, NodeSpec};
@@ -27,7 +28,7 @@ pub fn network_warnings(spec: &NetworkSpec) -> Vec<Problem> {
 
 fn check_network(spec: &NetworkSpec) -> Findings {
     let mut findings = Findings::default();
-    check_network_name(&spec.name, &mut findings);
+    check_network_name(&spec.name, &spec.labels, &mut findings);
     if spec.ingress && (spec.attachable || spec.internal) {
         findings.add(
             "Ingress",
@@ -100,7 +101,7 @@ fn check_network(spec: &NetworkSpec) -> Findings {
 /// options when a task needs the network.
 pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
     let mut findings = Findings::default();
-    check_network_name(&spec.name, &mut findings);
+    check_network_name(&spec.name, &spec.labels, &mut findings);
     if matches!(spec.driver.as_str(), "host" | "null") {
         findings.add(
             "Driver",
@@ -161,16 +162,17 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
     findings.problems
 }
 
-fn check_network_name(name: &str, findings: &mut Findings) {
+fn check_network_name(name: &str, labels: &Labels, findings: &mut Findings) {
+    let limit = name_limit(labels, MAX_LABEL_LENGTH);
     let is_valid_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.len() <= MAX_LABEL_LENGTH
+        && name.len() <= limit
         && name.chars().all(is_name_char);
     if !is_valid_name {
         findings.name(
             "Name",
             name,
             is_name_char,
-            "a network name must be 1 to 63 letters, digits, '_', '.' and '-' and start with a letter or digit",
+            &format!("a network name must be 1 to {limit} letters, digits, '_', '.' and '-' and start with a letter or digit"),
         );
     }
     if is_nodes_own(name) {

@@ -30,7 +30,7 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
     if spec.kubernetes {
         check_owned_name(&spec.name, &mut findings)
     } else {
-        check_service_name(&spec.name, &mut findings)
+        check_service_name(&spec.name, &spec.labels, &mut findings)
     }
     findings.labels(&spec.labels);
     check_unknown_fields("", &spec.other, &mut findings);

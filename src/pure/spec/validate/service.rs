@@ -12,10 +12,10 @@ use super::rollout::check_rollout;
 use super::routes::check_routes;
 use super::start::{check_dependencies, check_init_containers, check_kind};
 use super::workload::{check_owned_name, check_workload};
-use super::{Findings, MAX_LABEL_LENGTH, MAX_REPLICAS, Problem, is_name_char};
+use super::{Findings, MAX_LABEL_LENGTH, MAX_REPLICAS, Problem, is_name_char, name_limit};
 use crate::constraint::{Constraint, ParseConstraintError, is_set_based};
 use crate::policy::{RestartPolicy, UpdateConfig};
-use crate::service::{EndpointMode, Placement, PublishMode};
+use crate::service::{EndpointMode, Labels, Placement, PublishMode};
 use crate::topology::Topology;
 use crate::{Mode, ServiceSpec};
 
@@ -38,7 +38,7 @@ fn check(spec: &ServiceSpec) -> Findings {
     if findings.is_workload {
         check_owned_name(&spec.name, &mut findings);
     } else if !is_dotted_stack_name(spec) {
-        check_service_name(&spec.name, &mut findings);
+        check_service_name(&spec.name, &spec.labels, &mut findings);
     }
     check_replicas(&spec.mode, &mut findings);
     check_containers(spec, &mut findings);
@@ -76,29 +76,29 @@ fn check(spec: &ServiceSpec) -> Findings {
 fn is_dotted_stack_name(spec: &ServiceSpec) -> bool {
     let own = spec.stack().and_then(|stack| spec.name.strip_prefix(stack));
     own.is_some_and(|own| own.matches('.').count() == spec.name.matches('.').count())
-        && spec.name.len() <= MAX_LABEL_LENGTH
-        && spec.name.split('.').all(is_dns_label)
+        && spec.name.len() <= name_limit(&spec.labels, MAX_LABEL_LENGTH)
+        && spec.name.split('.').all(has_label_syntax)
 }
 
 const fn is_label_char(char: char) -> bool {
     char.is_ascii_alphanumeric() || matches!(char, '-' | '_')
 }
 
-fn is_dns_label(name: &str) -> bool {
+fn has_label_syntax(name: &str) -> bool {
     !name.is_empty()
-        && name.len() <= MAX_LABEL_LENGTH
         && name.chars().all(is_label_char)
         && !name.starts_with(['-', '_'])
         && !name.ends_with(['-', '_'])
 }
 
-pub(super) fn check_service_name(name: &str, findings: &mut Findings) {
-    if !is_dns_label(name) {
+pub(super) fn check_service_name(name: &str, labels: &Labels, findings: &mut Findings) {
+    let limit = name_limit(labels, MAX_LABEL_LENGTH);
+    if name.len() > limit || !has_label_syntax(name) {
         findings.name(
             "Name",
             name,
             is_label_char,
-            "name must be valid as a DNS name component: 1 to 63 letters, digits, '-' and '_', beginning and ending with a letter or digit",
+            &format!("name must be valid as a DNS name component: 1 to {limit} letters, digits, '-' and '_', beginning and ending with a letter or digit"),
         );
     }
 }

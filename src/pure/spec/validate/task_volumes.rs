@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::extension::check_unknown_fields;
 use super::files::check_name;
 use super::pod::{LOCAL_NAME, is_local_name};
-use super::{Findings, is_name_char, quoted};
+use super::{Findings, MAX_STACK_OBJECT_NAME_LENGTH, is_name_char, quoted};
 use crate::ServiceSpec;
 use crate::extension::{ContainerRef, TaskVolume, ValueRef};
 
@@ -130,7 +130,8 @@ pub(super) fn check_value_ref(at: &str, reference: &ValueRef, findings: &mut Fin
     let field = format!("{at}.Name");
     let name = &reference.name;
     if !reference.kubernetes {
-        check_name(&field, reference.kind, name, findings);
+        let limit = MAX_STACK_OBJECT_NAME_LENGTH;
+        check_name(&field, reference.kind, name, limit, findings);
     } else if name.len() > MAX_KEY_BYTES || name.contains(|it: char| it == '/' || it.is_control()) {
         findings.add(
             field,

@@ -6,7 +6,9 @@ use swarmr_spec::namespace::short_name;
 use swarmr_spec::selector::LabelSelector;
 use swarmr_spec::service::Labels;
 
-use super::pod::{COMPLETION_INDEX, TaskMetadata, ordinal, overlay, run_job_name, run_job_uid};
+use super::pod::{
+    COMPLETION_INDEX, TaskMetadata, hash_128, ordinal, overlay, run_job_name, run_job_uid,
+};
 use super::service::Service;
 use super::task::{Slot, Task};
 use crate::State;
@@ -15,6 +17,9 @@ use crate::State;
 const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 /// The same without the namespace's prefix.
 pub const SHORT_NAME_LABEL: &str = "swarmr.io/service";
+/// Stands in for it in lists of pods, if the name is longer than the value of a Kubernetes label may be.
+const NAME_HASH_LABEL: &str = "swarmr.io/service-hash";
+const LABEL_VALUE_LENGTH_MAX: usize = 63;
 
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
@@ -22,6 +27,16 @@ const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 const LEGACY_JOB_NAME: &str = "job-name";
 const JOB_UID: &str = "batch.kubernetes.io/controller-uid";
 const LEGACY_JOB_UID: &str = "controller-uid";
+
+/// Returns the label by which Kubernetes clients can select the tasks of a Swarm service.
+pub fn selectable_label(short_name: &str) -> (&'static str, String) {
+    hash_label(short_name).unwrap_or_else(|| (SHORT_NAME_LABEL, short_name.to_owned()))
+}
+
+fn hash_label(short_name: &str) -> Option<(&'static str, String)> {
+    (short_name.len() > LABEL_VALUE_LENGTH_MAX)
+        .then(|| (NAME_HASH_LABEL, format!("{:032x}", hash_128(short_name))))
+}
 
 /// The labels of one task, or those that all tasks of a spec share.
 #[derive(Debug, Clone, Copy)]
@@ -72,9 +87,11 @@ impl<'a> TaskLabels<'a> {
             .into_iter()
             .flatten()
             .map(|(key, name)| (key, name.to_owned()));
+        let hash = self.names().and_then(|_| hash_label(self.short_name));
         labels.extend(
             names
                 .chain(self.generated())
+                .chain(hash)
                 .map(|(key, value)| (key.to_owned(), value)),
         );
         if let Some(metadata) = self.metadata {

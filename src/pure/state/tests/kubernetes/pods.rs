@@ -135,6 +135,18 @@ fn a_swarm_task_has_a_valid_pod_name_and_its_services_short_name() {
 }
 
 #[test]
+fn a_swarm_task_with_a_long_name_has_a_label_that_clients_can_select() {
+    let name = "s".repeat(80);
+    let mut log = kubernetes_cluster();
+    log.create(1, app(&name, "db"));
+    log.running(1, 1, 1);
+    let task = log.state.task(task(1)).unwrap();
+    let (key, value) = crate::objects::task_labels::selectable_label(&name);
+    assert!(value.len() <= 63 && log.state.pod_name(task).len() <= 63);
+    assert_eq!(log.state.pod_labels(task)[key], value);
+}
+
+#[test]
 fn nodes_with_one_host_name_have_different_names() {
     let mut log = kubernetes_cluster();
     let mut duplicate = add_node(3 << 100, Role::Worker);
