@@ -253,6 +253,8 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         revisions_limit: _,
         schedule: _,
         depends_on: _,
+        kind: _,
+        on_rollback: _,
         // Init containers need no check of their own, because they have no more privileges than
         // their task.
         init_containers: _,

@@ -41,13 +41,16 @@ impl Planner<'_> {
 
 /// Returns whether a service without a kind is never restarted, and has no port, route or health check.
 fn defaults_to_job(spec: &ServiceSpec) -> bool {
-    let check = spec.task_template.container_spec.healthcheck.as_ref();
-    let has_check = check.is_some_and(|it| it.test.first().is_some_and(|kind| kind != "NONE"));
     spec.declared_kind().is_none()
         && never_restarts(spec)
         && !spec.mode.is_job()
         && !spec.has_clients()
-        && !has_check
+        && !has_health_check(spec)
+}
+
+pub(super) fn has_health_check(spec: &ServiceSpec) -> bool {
+    let check = spec.task_template.container_spec.healthcheck.as_ref();
+    check.is_some_and(|it| it.test.first().is_some_and(|kind| kind != "NONE"))
 }
 
 /// Returns whether a job only generates files for others, as `collectstatic` does. It has no dependency,

@@ -6,7 +6,7 @@
 //! - A server starts if it has failed or stopped, or if it has `restart` on a dependency that changes.
 //! - A rollback or a rotation runs no job, and no server that had completed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_api_types::service::final_tasks;
@@ -21,6 +21,7 @@ use swarmr_state::objects::release_progress::Baseline;
 use swarmr_state::{Op, Service};
 
 use super::Planner;
+use super::kinds::has_health_check;
 use super::services::update;
 
 /// What a release does with one service, apart from writing its spec.
@@ -186,6 +187,28 @@ impl Planner<'_> {
         };
         let note = format!("service {} {what}", spec.name);
         self.preview.notes.push(note);
+    }
+
+    /// Says what the release waits for, with one line for all servers that have the same condition.
+    pub(super) fn note_readiness(&mut self, servers: &[&ServiceSpec]) {
+        let mut by_condition = BTreeMap::<String, Vec<&str>>::new();
+        for spec in servers.iter().filter(|spec| spec.readiness().is_some()) {
+            let condition = if has_health_check(spec) {
+                "are healthy and "
+            } else if spec.has_routes() || !spec.awaited_ports().is_empty() {
+                "listen on their port and "
+            } else {
+                ""
+            };
+            let monitor = spec.update_policy().monitor;
+            let condition = format!("{condition}have run for {monitor}");
+            by_condition.entry(condition).or_default().push(&spec.name);
+        }
+        let notes = by_condition.iter().map(|(condition, names)| {
+            let names = names.join(", ");
+            format!("the release waits until these servers {condition}: {names}")
+        });
+        self.preview.notes.extend(notes);
     }
 
     pub(super) fn baseline(&self) -> Baseline {

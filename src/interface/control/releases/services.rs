@@ -34,6 +34,7 @@ impl Planner<'_> {
             specs.iter().map(|it| it.name.as_str()).zip(ids).collect();
         // In this order, reversing a dependency passes through no cycle.
         let mut changes = Changes::new(specs);
+        let mut servers = Vec::new();
         for spec in dependencies_first(specs) {
             let login = logins.get(&spec.name).cloned();
             let run = self.run_of(spec, &changes);
@@ -59,7 +60,11 @@ impl Planner<'_> {
             if starts_tasks {
                 self.note_run(id, spec, &run);
             }
+            if starts_tasks && !run.is_job && !run.is_skipped {
+                servers.push(spec);
+            }
         }
+        self.note_readiness(&servers);
         Ok(())
     }
 

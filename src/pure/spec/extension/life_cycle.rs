@@ -34,6 +34,6 @@ impl ServiceSpec {
 
     /// Returns whether it has a port or a route, so that it must keep running.
     pub fn has_clients(&self) -> bool {
-        self.has_routes() || !self.ports().is_empty()
+        self.has_routes() || !self.ports().is_empty() || !self.exposed_ports().is_empty()
     }
 }

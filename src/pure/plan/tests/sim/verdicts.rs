@@ -46,7 +46,7 @@ fn spec(words: &str, image: &str) -> ServiceSpec {
         "EndpointSpec": when("port", json!({"Ports": [{"TargetPort": 80}]})),
         "Swarmr": {"Kind": when("job", json!("job"))},
     }))
-    .unwrap()
+    .expect("a spec")
 }
 
 /// Deploys a new image, and follows the release to its end. Also returns the seconds until its verdict.
