@@ -1,6 +1,6 @@
 //! The engine's volumes, and the containers that mount them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bollard::models::{ContainerSummaryStateEnum, Volume, VolumeCreateRequest};
@@ -103,6 +103,7 @@ pub(crate) async fn writable_mounts(client: &Client) -> Result<Vec<WritableMount
     let mut all = Vec::new();
     for mut summary in listed.map_err(|error| runtime_error(Call::Other, error))? {
         let mounts = summary.mounts.take().into_iter().flatten();
+        let labels = BTreeMap::from_iter(summary.labels.clone().unwrap_or_default());
         let container = observe::listed(summary);
         let user = VolumeUser {
             id: container.id,
@@ -115,6 +116,7 @@ pub(crate) async fn writable_mounts(client: &Client) -> Result<Vec<WritableMount
                 .filter(|mount| mount.rw == Some(true))
                 .map(|mount| WritableMount {
                     user: user.clone(),
+                    labels: labels.clone(),
                     volume: mount.name,
                     source: mount.source.unwrap_or_default().into(),
                     target: mount.destination.unwrap_or_default(),

@@ -18,6 +18,8 @@ pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WritableMount {
     pub user: VolumeUser,
+    /// The labels of the container.
+    pub labels: BTreeMap<String, String>,
     /// `None` for a bind mount.
     pub volume: Option<String>,
     pub source: PathBuf,

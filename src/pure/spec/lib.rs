@@ -28,6 +28,7 @@ pub mod entry_point;
 pub mod extension;
 pub mod file;
 pub mod generic;
+pub mod host_directory;
 pub mod id;
 pub mod image;
 pub mod job_policy;

@@ -32,7 +32,7 @@ use crate::traffic::TrafficWatch;
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
     LABEL_CLUSTER, ListedContainer, ListenedPorts, LogEntry, LogStream, PullPolicy, Runtime,
-    RuntimeError, RuntimeEvent, SANDBOX_IMAGE, VolumeUsers,
+    RuntimeError, RuntimeEvent, SANDBOX_IMAGE, VolumeUsers, WritableMount,
 };
 
 /// Interval at which the volumes directory is polled for created or removed volumes.
@@ -510,6 +510,31 @@ impl Runtime for FakeRuntime {
             }
         }
         Ok(users)
+    }
+
+    /// A fake container cannot write to a path of the host.
+    async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {
+        self.wait_until_available().await?;
+        let mut all = Vec::new();
+        let state = lock(&self.inner.state);
+        for container in state.containers.values().filter(|it| it.is_running()) {
+            let mounts = container.spec.iter().flat_map(|spec| &spec.mounts);
+            for mount in mounts.filter(|it| it.is_named_volume() && !it.read_only) {
+                all.push(WritableMount {
+                    user: VolumeUser {
+                        id: container.id.clone(),
+                        name: container.name.clone(),
+                        task: container.task(),
+                        running: true,
+                    },
+                    labels: container.labels.clone(),
+                    volume: Some(mount.source.clone()),
+                    source: PathBuf::new(),
+                    target: mount.target.clone(),
+                });
+            }
+        }
+        Ok(all)
     }
 
     async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {

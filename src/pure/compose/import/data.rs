@@ -96,6 +96,20 @@ pub(super) fn shared(spec: &ServiceSpec) -> Vec<&str> {
     shared.map(|mount| mount.source.as_str()).collect()
 }
 
+/// Returns the targets of the volumes that another service of Docker Swarm writes to as well.
+pub(super) fn with_other_writers(docker_swarm: &Swarm, service: &Service) -> Vec<String> {
+    let others = docker_swarm.services.iter();
+    let written: BTreeSet<&str> = others
+        .filter(|other| other.id != service.id)
+        .flat_map(|other| shared(&other.spec))
+        .collect();
+    let mounts = service.spec.named_volumes();
+    mounts
+        .filter(|mount| is_written(mount) && written.contains(mount.source.as_str()))
+        .map(|mount| mount.target.clone())
+        .collect()
+}
+
 /// Returns the service's current tasks, or its earlier ones if it has none.
 fn tasks<'a>(docker_swarm: &'a Swarm, service: &Service) -> Vec<&'a Task> {
     let tasks = docker_swarm

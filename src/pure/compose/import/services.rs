@@ -6,6 +6,7 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::difference::differences;
 use swarmr_spec::file::FileKind;
+use swarmr_spec::host_directory::shared_label;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::service::PublishMode;
 use swarmr_spec::validate::validate;
@@ -176,6 +177,16 @@ impl ImportContext<'_> {
                  --alongside-swarm; to see swarmr's services before that, mount /run/swarmr/docker.sock"
                     .to_owned(),
             ));
+        }
+        if self.is_alongside {
+            for target in data::with_other_writers(self.docker_swarm, service) {
+                let label = shared_label(&target);
+                notes.push(Note::Changed(format!(
+                    "it gets the label {label}=true, because another service may write to that volume \
+                     from Docker Swarm"
+                )));
+                spec.labels.insert(label, "true".to_owned());
+            }
         }
         let sources: Vec<String> = volumes(spec).map(|mount| mount.source.clone()).collect();
         let volumes: Vec<&str> = sources.iter().map(String::as_str).collect();

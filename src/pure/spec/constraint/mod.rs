@@ -83,6 +83,11 @@ pub struct NodeFacts<'a> {
 }
 
 impl Constraint {
+    /// Returns whether it selects one node, by its ID or its host name.
+    pub fn names_node(&self) -> bool {
+        matches!(self.key, Key::Id | Key::Hostname) && self.operator == Operator::Equal
+    }
+
     /// Returns whether the node satisfies the constraint. A missing attribute compares as the empty
     /// string.
     pub fn holds(&self, node: &NodeFacts<'_>) -> bool {

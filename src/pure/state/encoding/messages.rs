@@ -9,6 +9,8 @@ pub const AWAITING_PORT: &str = "waiting for the application to listen on its";
 pub const PULL_FAILED: &str = "cannot pull image";
 /// Part of the error of a task that waits for a failover which cannot finish.
 pub const UNUSABLE_REPLICA: &str = "the replica is unusable";
+/// Part of the error of a task that its node refuses to start, because of another writer of its data.
+pub const OUTSIDE_WRITER: &str = "a container outside the cluster is writing to";
 /// The status message of a task that has all that it needs in order to start.
 pub const PREPARED: &str = "prepared";
 /// The status message of a running task that its node has paused because it is idle.
@@ -55,4 +57,9 @@ pub(crate) fn names_dependency(message: &str, noun: &str) -> bool {
 /// Returns the cause in the message of an automatic rollback, if it has one.
 pub fn rollback_cause(message: &str) -> Option<&str> {
     message.strip_prefix("update rolled back because ")
+}
+
+/// Returns whether a task's error is one that no retry repairs, because the user must stop a container.
+pub(crate) fn names_outside_writer(error: &str) -> bool {
+    error.contains(OUTSIDE_WRITER)
 }

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::{Mode, Nanos, ServiceSpec, Timestamp};
 
 use crate::State;
+use crate::encoding::messages::names_outside_writer;
 use crate::objects::job::{Job, Outcome};
 use crate::objects::migration::{can_complete, is_awaited, never_restarts};
 use crate::objects::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
@@ -516,6 +517,14 @@ impl<'a> Assessor<'a> {
     }
 
     fn pending(&self, task: &'a Task) -> Convergence<'a> {
+        if !self.is_for_command()
+            && task.restarts.streak > 0
+            && let Some(refused) = self.last_exit(self.since)
+            && names_outside_writer(&refused.status.err)
+        {
+            let phase = Phase::Failed(ReleaseFailureKind::Task);
+            return self.result(phase, &refused.status.err, Some(refused));
+        }
         // A long run ends the streak.
         let crashes_slowly = task.restarts.count >= CRASH_LOOP_EXITS
             && !self.state.is_job(self.service)

@@ -11,7 +11,7 @@ use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::AssignedTransfer;
 
 use super::Node;
-use crate::fixture::{WAIT, wait_for_state};
+use crate::fixture::{WAIT, report_of, wait_for_state};
 
 async fn wait_for_volumes(agent: &Agent, expected: &[(&str, bool)]) {
     WAIT.eventually("the volumes are listed", async || {
@@ -116,4 +116,51 @@ async fn a_transfer_on_disk_is_ignored_until_a_leader_confirms_it() {
     agent.assign(node.fixture.assignment());
     agent.assign(assignment);
     assert!(!is_active(&agent).await);
+}
+
+#[tokio::test]
+async fn no_task_starts_on_a_volume_that_an_outside_container_writes_to() {
+    let add_task = |node: &mut Node, mount: &str| {
+        let service = node.fixture.service_of(ContainerSpec {
+            image: "db:1".to_owned(),
+            mounts: vec![parse::mount(mount).unwrap()],
+            ..ContainerSpec::default()
+        });
+        node.fixture.task(service, &[])
+    };
+    let mut outside = Node::new();
+    let other_writer = add_task(&mut outside, "src=data,dst=/data");
+    let other_reader = add_task(&mut outside, "src=files,dst=/files,ro");
+    let other_agent = outside.start();
+    other_agent.assign(outside.fixture.assignment());
+    wait_for_state(&other_agent, other_writer, TaskState::Running).await;
+    wait_for_state(&other_agent, other_reader, TaskState::Running).await;
+
+    let mut node = Node::new();
+    node.engine = outside.engine.clone();
+    let refused = add_task(&mut node, "src=data,dst=/data");
+    let mounts = [
+        "src=data,dst=/data,ro",
+        "src=files,dst=/a",
+        "src=files,dst=/b",
+    ];
+    let harmless = mounts.map(|mount| add_task(&mut node, mount));
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    for task in harmless {
+        wait_for_state(&agent, task, TaskState::Running).await;
+    }
+    wait_for_state(&agent, refused, TaskState::Rejected).await;
+    let error = report_of(&agent, refused).unwrap().err;
+    assert!(
+        error.contains("writing to data; run `docker stop s0."),
+        "{error}"
+    );
+
+    outside.fixture.want(other_writer, DesiredPhase::Stopped);
+    other_agent.assign(outside.fixture.assignment());
+    wait_for_state(&other_agent, other_writer, TaskState::Shutdown).await;
+    let successor = add_task(&mut node, "src=data,dst=/data");
+    agent.assign(node.fixture.assignment());
+    wait_for_state(&agent, successor, TaskState::Running).await;
 }

@@ -195,6 +195,8 @@ impl PodWorker {
         let volumes = self.base.shared.volumes.clone();
         let checked = volumes.check_mounts(&desired.spec.mounts).await;
         checked.map_err(|error| LaunchError::Volume(error.to_string()))?;
+        self.check_outside_writers(position).await?;
+        self.create_host_directories(&desired.spec.mounts).await?;
         let files = container_files(&config, &desired.spec, values.fields)?;
         self.join_target(position, &mut desired)?;
         self.mount_message_file(position, &mut desired).await?;
@@ -269,6 +271,9 @@ impl PodWorker {
         let Some(current) = self.pod.members[position].current.clone() else {
             return;
         };
+        if let Err(launch_error) = self.check_outside_writers(position).await {
+            return self.handle(position, launch_error).await;
+        }
         // Creating the container may have copied the image's files and their owners into a volume.
         if let Err(launch_error) = self.set_groups(position).await {
             return self.handle(position, launch_error).await;

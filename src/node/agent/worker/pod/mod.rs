@@ -14,6 +14,7 @@ mod image_volumes;
 mod launch;
 mod mount_points;
 mod observe;
+mod outside_writers;
 mod plain;
 mod sandbox;
 mod sources;

@@ -30,21 +30,41 @@ impl PodWorker {
     ) -> Result<(), LaunchError> {
         for mount in mounts {
             let creates = mount.remove_option(MountOption::CreateMountpoint);
-            if creates != Some(true.into()) || self.base.shared.storage.is_none() {
-                continue;
+            if creates == Some(true.into()) {
+                self.create_host_path(&mount.source).await?;
             }
-            let path = PathBuf::from(&mount.source);
-            let action = format!("create the host path {}", mount.source);
-            let create = move || {
-                if path.exists() {
-                    Ok(())
-                } else {
-                    Ok(fs::create_dir_all(path)?)
-                }
-            };
-            self.blocking(&action, create).await?;
         }
         Ok(())
+    }
+
+    /// Creates the missing directories that the service's labels ask for.
+    pub(super) async fn create_host_directories(
+        &mut self,
+        mounts: &[Mount],
+    ) -> Result<(), LaunchError> {
+        for mount in mounts {
+            let directory = self.config.spec.host_directory(mount);
+            if directory.is_some_and(|it| it.create) {
+                self.create_host_path(&mount.source).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn create_host_path(&mut self, source: &str) -> Result<(), LaunchError> {
+        if self.base.shared.storage.is_none() {
+            return Ok(());
+        }
+        let path = PathBuf::from(source);
+        let action = format!("create the host path {source}");
+        let create = move || {
+            if path.exists() {
+                Ok(())
+            } else {
+                Ok(fs::create_dir_all(path)?)
+            }
+        };
+        self.blocking(&action, create).await
     }
 
     /// Creates the targets of the mounts that are nested in the read-only task volumes, whose own
