@@ -340,11 +340,31 @@ pub fn is_blocked(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &Sta
     }
 }
 
+/// Describes a blocker. The scheduler sees only the constraint by which a host's directory binds a task.
+pub fn blocker_text(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &State) -> String {
+    let directory = state
+        .service(task.service)
+        .filter(|service| blocker.is_blocked() && service.spec.directory_node().is_some())
+        .and_then(|service| service.spec.local_directories().next());
+    match directory {
+        Some(mount) => format!(
+            "cannot leave its node, which has its directory {}: copy the files to another node and \
+             select that with a constraint on node.hostname, or deploy the mount with x-swarmr: \
+             {{pin: false}} if all nodes share it",
+            mount.source
+        ),
+        None => blocker.to_string(),
+    }
+}
+
 fn draining_task(task: &swarmr_state::Task, state: &State) -> DrainingTask {
     let service = state.service(task.service);
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
     let (reason, blocked) = match task.waiting.as_deref() {
-        Some(Waiting::Leaving(blocker)) => (blocker.to_string(), is_blocked(task, blocker, state)),
+        Some(Waiting::Leaving(blocker)) => (
+            blocker_text(task, blocker, state),
+            is_blocked(task, blocker, state),
+        ),
         Some(waiting) => (waiting.to_string(), matches!(waiting, Waiting::Volume(_))),
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),

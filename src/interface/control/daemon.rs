@@ -24,7 +24,7 @@ use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, Upgra
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{
-    Availability, ClusterSpec, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey,
+    Availability, ClusterSpec, NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp, UnlockKey,
 };
 use swarmr_state::assignment::Assignment;
 use swarmr_state::backup::Backup;
@@ -148,6 +148,13 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Assesses a service for a client that waits for it.
     fn assess(&self, _state: &State, _service: &Service) -> Option<Assessment> {
         None
+    }
+
+    /// Returns the nodes that could run the first task of a spec now. The default implementation
+    /// ignores what the spec needs.
+    fn eligible_nodes(&self, state: &State, _spec: &ServiceSpec) -> BTreeSet<NodeId> {
+        let available = state.nodes().filter(|node| node.takes_tasks());
+        available.map(|node| node.id).collect()
     }
 
     /// Simulates a change to the service with this ID and name (a dry run).

@@ -38,6 +38,7 @@ pub use explain::fixes::Fix;
 pub use explain::report::{Explanation, WaitingTasks, explain};
 pub use explain::suggestions::Suggestion;
 pub use explain::volume_move::{check_failover, check_move};
+pub use nodes::filters::eligible_nodes;
 pub use protection::{ProtectionPlan, plan_protection};
 pub use reconcile::wait::{Stage, Wait};
 pub use release::finish_release;

@@ -1,6 +1,7 @@
 //! Plans a release: compares the desired objects with what the caller can see of the cluster, and returns the
 //! operations together with their description. It writes nothing.
 
+mod directories;
 mod files;
 mod kinds;
 mod network_moves;
@@ -34,6 +35,7 @@ use swarmr_state::objects::release::{Release, ReleaseOrigin};
 use swarmr_state::objects::release_progress::StackObject;
 use swarmr_state::{Feature, Op, RegistryAuth, State};
 
+pub use self::directories::FoundDirectories;
 pub use self::files::FileEntry;
 use crate::references::resolve_selector_network;
 use crate::request::{RequestContext, RequestError};
@@ -134,12 +136,17 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub fn deployment(mut self, desired: Deployment) -> Result<Planned, RequestError> {
+    pub fn deployment(
+        mut self,
+        desired: Deployment,
+        found: &FoundDirectories,
+    ) -> Result<Planned, RequestError> {
         let mut specs = desired.specs;
         self.check_names(&specs)?;
         self.disabled = desired.disabled_services;
         self.declare_kinds(&mut specs.services);
         self.check_renames(&specs.services)?;
+        self.bind_directories(&mut specs.services, found)?;
         self.plan_networks(desired.networks)?;
         let secrets = self.plan_files(desired.secrets, &specs.services)?;
         let configs = self.plan_files(desired.configs, &specs.services)?;
@@ -201,6 +208,7 @@ impl<'a> Planner<'a> {
                 .networks
                 .sort_by(|left, right| left.target.cmp(&right.target));
         }
+        self.keep_directory_bindings(&mut specs.services);
         self.plan_specs(&mut specs, &BTreeMap::new())?;
         // A release leaves out a service that has only the stack's label, and not its prefix.
         self.prune_specs(&specs, &format!("{}_", self.stack));

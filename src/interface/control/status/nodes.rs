@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_api_types::node::is_blocked;
+use swarmr_api_types::node::{blocker_text, is_blocked};
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::shell::quote;
@@ -190,17 +190,18 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
             .tasks_on(node.id)
             .filter_map(|task| match task.waiting.as_deref() {
                 Some(Waiting::Leaving(blocker)) if is_blocked(task, blocker, state) => {
-                    Some(blocker)
+                    Some((task, blocker))
                 }
                 _ => None,
             })
             .collect();
-        let Some(first) = blocked.first() else {
+        let Some((task, first)) = blocked.first() else {
             continue;
         };
         let name = name(node);
         let count = blocked.len();
         let tasks = if count == 1 { "task" } else { "tasks" };
+        let reason = blocker_text(task, first, state);
         let suggestion = match first {
             DrainBlocker::Budget { .. } => {
                 "make more tasks of that service ready, relax its disruption budget"
@@ -210,7 +211,7 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         report.problem(
             DRAIN_BLOCKED,
             (name, None),
-            format!("node {name} is not drained: {count} {tasks} left: {first}"),
+            format!("node {name} is not drained: {count} {tasks} left: {reason}"),
             format!(
                 "{suggestion}, or stop the remaining tasks with swarmr node drain --force {}",
                 quote(name)

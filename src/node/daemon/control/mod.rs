@@ -37,7 +37,7 @@ use swarmr_protocol::status::{
 };
 use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, UpgradeStep};
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
-use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
+use swarmr_spec::{NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::protection::FailoverPlan;
@@ -292,6 +292,10 @@ impl Control for Daemon {
 
     fn assess(&self, state: &State, service: &Service) -> Option<Assessment> {
         swarmr_preview::assess(state, service, self.cluster_time(state))
+    }
+
+    fn eligible_nodes(&self, state: &State, spec: &ServiceSpec) -> BTreeSet<NodeId> {
+        swarmr_plan::eligible_nodes(state, spec)
     }
 
     fn rehearse(

@@ -1,8 +1,10 @@
 //! The scheduler's filters: which nodes may run a task of a spec, and why the others may not.
 
+use std::collections::BTreeSet;
+
 use swarmr_spec::constraint::Constraint;
 use swarmr_spec::service::Platform;
-use swarmr_spec::{NetworkId, ServiceSpec};
+use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
 use swarmr_state::objects::claims::{ResourceRequest, Shortage};
 use swarmr_state::objects::host_network::BlockedNetwork;
 use swarmr_state::objects::task::NodeRejection;
@@ -155,6 +157,15 @@ impl<'a> Requirements<'a> {
                 .iter()
                 .any(|platform| platform.runs_on(&description.architecture, &description.os))
     }
+}
+
+/// Returns the nodes that pass the filters for the first task of a spec.
+pub fn eligible_nodes(state: &State, spec: &ServiceSpec) -> BTreeSet<NodeId> {
+    let requirements = Requirements::of(state, spec);
+    let eligible = state
+        .nodes()
+        .filter(|node| requirements.reject(node, state.usage(node.id), 0).is_none());
+    eligible.map(|node| node.id).collect()
 }
 
 /// Returns whether a node has enough free CPU, memory and ports for one more task with these

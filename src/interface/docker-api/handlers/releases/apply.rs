@@ -8,7 +8,7 @@ use swarmr_api_types::ErrorCode;
 use swarmr_api_types::release as wire;
 use swarmr_api_types::release_plan::{ReleasePlan, Rotation, StackStatus};
 use swarmr_control::compute;
-use swarmr_control::releases::{Planned, Planner};
+use swarmr_control::releases::{FoundDirectories, Planned, Planner};
 use swarmr_control::request::WriteError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
@@ -20,7 +20,7 @@ use swarmr_state::objects::release::{Release, ReleaseStatus};
 use swarmr_state::{Op, Reply, State};
 
 use super::request::{DockerValidator, Request};
-use super::{created_response, find, require_services, rollback_problems};
+use super::{created_response, directories, find, require_services, rollback_problems};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::files::admit_renewal;
@@ -61,10 +61,11 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
             });
         }
     }
+    let found = directories::locate(api, &state, &request).await;
     let Planned {
         mut preview,
         commit,
-    } = compute::run(|| plan(api, &state, stack, &request)).await?;
+    } = compute::run(|| plan(api, &state, stack, &request, &found)).await?;
     match compute::run(|| api.check_release(&commit, &unrestricted)).await {
         // Only a caller who is allowed to mount a path may learn whether it exists.
         Ok(()) => {
@@ -123,7 +124,9 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
             )));
         }
     }
-    let Planned { preview, commit } = compute::run(|| plan(api, &state, stack, &request)).await?;
+    let found = directories::locate(api, &state, &request).await;
+    let Planned { preview, commit } =
+        compute::run(|| plan(api, &state, stack, &request, &found)).await?;
     if options
         .plan_digest
         .as_ref()
@@ -138,14 +141,20 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
     created_response(&api.local_state(), stack, version)
 }
 
-fn plan(api: &Api, state: &State, stack: &str, request: &Request) -> Result<Planned, ApiError> {
+fn plan(
+    api: &Api,
+    state: &State,
+    stack: &str,
+    request: &Request,
+    found: &FoundDirectories,
+) -> Result<Planned, ApiError> {
     let newest = state.newest_release(stack).map_or(0, |it| it.number);
     if request.options.after.is_some_and(|it| it != newest) {
         return Err(changed_since_plan(stack));
     }
     let planner = Planner::new(api, &DockerValidator, state, stack, &request.options);
     let planned = match (&request.stack, &request.rotation) {
-        (Some(desired), _) => planner.deployment(desired.decode()?),
+        (Some(desired), _) => planner.deployment(desired.decode()?, found),
         (None, Some(Rotation::Secret(body))) => {
             planner.rotation(admit_renewal::<SecretSpec>(body.to_string().as_bytes())?)
         }

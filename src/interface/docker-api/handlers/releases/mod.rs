@@ -2,6 +2,7 @@
 
 mod apply;
 mod check;
+mod directories;
 mod request;
 
 use std::sync::Arc;

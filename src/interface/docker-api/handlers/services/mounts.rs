@@ -90,25 +90,42 @@ fn bare_engine_warnings(mounts: &[Mount], is_alongside_swarm: bool) -> Vec<Strin
     warnings.collect()
 }
 
-async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<MountWarning> {
+/// Returns the paths that each node lacks. A node that has not answered by the deadline is left out.
+pub(crate) async fn missing_paths(
+    api: &Api,
+    paths: Vec<String>,
+    nodes: Vec<Arc<Node>>,
+    deadline: Duration,
+) -> Vec<(Arc<Node>, Vec<String>)> {
     let queries = futures::stream::iter(nodes).map(|node| {
-        let sources = sources.clone();
+        let paths = paths.clone();
         async move {
-            let missing = api.control.missing_paths(node.id, &node.addr, sources);
-            (name(&node).to_owned(), missing.await.unwrap_or_default())
+            let missing = api.control.missing_paths(node.id, &node.addr, paths).await;
+            (node, missing)
         }
     });
     let mut responses = std::pin::pin!(queries.buffer_unordered(CONCURRENCY));
-    let mut missing_by_path: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut answers = Vec::new();
     let all = async {
         while let Some((node, missing)) = responses.next().await {
-            for path in missing {
-                missing_by_path.entry(path).or_default().push(node.clone());
+            if let Ok(missing) = missing {
+                answers.push((node, missing));
             }
         }
     };
-    // On timeout, report the results so far.
-    let _ = timeout(DEADLINE, all).await;
+    // On timeout, return the answers so far.
+    let _ = timeout(deadline, all).await;
+    answers
+}
+
+async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<MountWarning> {
+    let mut missing_by_path: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (node, missing) in missing_paths(api, sources, nodes, DEADLINE).await {
+        for path in missing {
+            let nodes = missing_by_path.entry(path).or_default();
+            nodes.push(name(&node).to_owned());
+        }
+    }
     let missing_by_path = missing_by_path.into_iter();
     missing_by_path
         .map(|(path, nodes)| MountWarning {
@@ -122,9 +139,11 @@ async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> 
         .collect()
 }
 
-/// Returns the bind mount sources that the engine does not create.
+/// Returns the bind mount sources that a node does not create.
 fn sources(spec: &ServiceSpec) -> Vec<String> {
-    let binds = spec.required_binds();
+    let binds = spec
+        .required_binds()
+        .filter(|mount| spec.host_directory(mount).is_none_or(|it| !it.create));
     let mut sources: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
     sources.sort_unstable();
     sources.dedup();
