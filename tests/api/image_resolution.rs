@@ -248,6 +248,31 @@ async fn an_outage_does_not_return_a_service_to_an_older_tag() {
 }
 
 #[tokio::test]
+async fn a_stack_that_does_not_pull_gets_what_the_cluster_has() {
+    let cluster = Cluster::start().await;
+    let path = format!("/distribution/{APP}/json?warnings=true&cached-for=shop");
+    let cached = async || {
+        let response = cluster.server.get(&path).await.expect(200).json();
+        assert_eq!(joined(&response["Warnings"]), "");
+        response["Descriptor"]["digest"].clone()
+    };
+    cluster.server.get(&path).await.expect(404);
+    cluster.add(2, "reg.example/app:untagged", id(1), Source::Pull(id(11)));
+    cluster.add(2, "reg.example/app:other", id(2), Source::Pull(id(12)));
+    let mut web = service("shop_web", &format!("{APP}@{}", id(11)));
+    web["Labels"] = json!({"com.docker.stack.namespace": "shop"});
+    cluster
+        .server
+        .post("/services/create", &web)
+        .await
+        .expect(201);
+    cluster.create("other", &format!("{APP}@{}", id(12))).await;
+    assert_eq!(cached().await, json!(id(11)));
+    cluster.add(1, APP, id(3), Source::Build);
+    assert_eq!(cached().await, json!(id(3)));
+}
+
+#[tokio::test]
 async fn an_image_that_only_nodes_have_is_pinned_by_its_id() {
     let cluster = Cluster::start().await;
     cluster.add(2, "app:2", id(2), Source::Build);

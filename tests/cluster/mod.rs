@@ -38,6 +38,7 @@ mod operations;
 mod peer_client;
 mod peer_permissions;
 mod project_commands;
+mod project_files;
 mod quorum;
 pub(crate) mod random;
 mod readiness;

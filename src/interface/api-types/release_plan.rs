@@ -68,9 +68,13 @@ pub struct DesiredStack {
     /// Like `Secrets`.
     pub configs: Vec<Value>,
     pub services: Vec<ServiceSpec>,
-    /// The names of the services whose profiles are not enabled. They are neither changed nor pruned.
+    /// The names of the services that are not selected, or whose profiles are not enabled. They are neither
+    /// changed nor pruned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub disabled_services: Vec<String>,
+    /// Those of them that are meant to run beside `Services`, so that a new service may write to their data.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sharing_services: Vec<String>,
     pub selector_services: Vec<SelectorServiceSpec>,
     pub network_policies: Vec<NetworkPolicySpec>,
     /// The value of `X-Registry-Auth` for each service that has one.

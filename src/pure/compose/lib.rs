@@ -30,6 +30,7 @@ mod redeploy;
 pub mod references;
 mod release;
 mod same;
+mod selection;
 pub mod traefik;
 mod unknown;
 mod variables;
@@ -41,7 +42,7 @@ pub use advice::advice_with_keys;
 pub use convert::{
     AdditionalContext, BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name,
 };
-pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork};
+pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackPullPolicy};
 pub use file_set::{Content, Files};
 pub use finding::{Finding, summarize};
 pub use forms::{Folder, is_remote_context};
@@ -51,6 +52,7 @@ pub use recover::recover_variables;
 pub use redeploy::{Deployed, Redeployment, convert_again};
 pub use release::{REDACTED_VARIABLE, lost_variables, release_source};
 pub use same::{filled, same};
+pub use selection::record_selection;
 pub use unknown::unknown_value;
 pub use variables::Variables;
 pub use yaml::to_yaml;

@@ -15,7 +15,7 @@ use crate::load::{self, Project, Request};
 use crate::node::{Entry, Node, Value, path};
 use crate::unknown::{is_unknown, refuse_placeholders};
 use crate::variables::Variables;
-use crate::{Outcome, REDACTED_VARIABLE, finish, yaml};
+use crate::{Outcome, REDACTED_VARIABLE, finish, selection, yaml};
 
 /// A placeholder for the inline content of a secret, which a release does not store.
 const REDACTED: &str = "(the content of this secret is not stored)";
@@ -85,9 +85,22 @@ pub(crate) fn convert_files(
             kept_files.push((kind, qualify(&deployed.namespace, &name)));
         }
     }
+    let selected = project.tree.take(selection::KEY);
     refuse_placeholders(&project, findings);
     let mut stack = convert::convert(&request.name, project, file_set, findings);
     stack.qualify(&deployed.namespace, &deployed.shared_networks);
+    if let Some(list) = selected {
+        let names = selection::names(&list);
+        if let Err(message) = stack.select(&names, &deployed.services) {
+            findings.error(&list.place, selection::KEY, message);
+        } else if !stack.unselected.is_empty() {
+            kept.push(format!(
+                "the services that {} do not need stay as they are, because of {}",
+                names.join(", "),
+                selection::KEY
+            ));
+        }
+    }
     for (kind, name) in kept_files {
         if keep_file(&mut stack, kind, &name, &deployed.services) {
             kept.push(format!("{} {name} keeps its deployed content", kind.word()));

@@ -38,7 +38,8 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
         add_peer(specs[owner], name, specs.pop(name))
     for name, keys in services.items():
         add_container_name(specs[owners.get(name, name)], keys, defined["networks"])
-    created: Json = {"services": list(specs.values()), "builds": builds}
+    jobs = [job for name in specs for job in pre_start_jobs(specs[name], services[name].get("pre_start", []))]
+    created: Json = {"services": [*specs.values(), *jobs], "builds": builds}
     model.pop("volumes", None)
     for kind in ("networks", "secrets", "configs"):
         created[kind] = []
@@ -120,6 +121,39 @@ def add_container_name(spec: Json, keys: Json, networks: Json) -> None:
             attachment["Aliases"].append(name)
 
 
+def pre_start_jobs(spec: Json, steps: list[Json]) -> list[Json]:
+    """Returns a job for each step, and makes the service await the last one."""
+    jobs: list[Json] = []
+    main, awaited = spec["TaskTemplate"]["ContainerSpec"], spec["Swarmr"]["DependsOn"]
+    for number, step in enumerate(steps, 1):
+        image = step.pop("image")
+        environment = dict(pair.split("=", 1) for pair in main["Env"]) | step.pop("environment", {})
+        container = {
+            **{key: main[key] for key in ("Mounts", "Secrets", "Configs")},
+            "Image": image,
+            "Args": step.pop("command"),
+            "Labels": NAMESPACE,
+            "Env": [f"{name}={value}" for name, value in environment.items()],
+            "Dir": step.pop("working_dir", main["Dir"]),
+            "User": step.pop("user", main["User"] if image == main["Image"] else None),
+        }
+        networks = [{"Target": it["Target"]} for it in spec["TaskTemplate"]["Networks"]]
+        template = {"ContainerSpec": container, "RestartPolicy": {"Condition": "none"}, "Networks": networks}
+        jobs.append(
+            {
+                "Name": f"{spec['Name']}-pre-start-{number}",
+                "Labels": NAMESPACE | {"com.docker.stack.image": image},
+                "Mode": {"Replicated": {"Replicas": 1}},
+                "TaskTemplate": template,
+                "Swarmr": {"DependsOn": awaited},
+            }
+        )
+        awaited = [{"Service": jobs[-1]["Name"], "Condition": "completed", "OnUpdate": True}]
+    if jobs:
+        spec["Swarmr"]["DependsOn"] = spec["Swarmr"]["DependsOn"] + awaited
+    return jobs
+
+
 def hooks(entries: list[Json]) -> list[Json]:
     return [
         take(it, Command="command", User="user", Dir="working_dir")
@@ -185,6 +219,8 @@ def service(name: str, keys: Json, defined: Json, enabled: set[str]) -> Json:
     deploy = keys.get("deploy", {})
     # These mean nothing to a container, and get no warning.
     take(keys, profiles="profiles", attach="attach", develop="develop")
+    # `--resolve-image` overrides these.
+    take(keys, policy="pull_policy", period="pull_refresh_after")
     labels = deploy.pop("labels", {}) | NAMESPACE | {"com.docker.stack.image": keys.get("image", "")}
     ports, addresses = published_ports(keys)
     requests, devices, cdi = device_requests(keys, deploy)

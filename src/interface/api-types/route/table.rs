@@ -585,6 +585,7 @@ fn images() -> Vec<Endpoint> {
             || summary("Resolves an image name to its digest and platforms.")
                 .flag("warnings", "Return warnings here, not with the next write of a service.")
                 .text("stack", "Resolve for a stack that can build the image itself, and so never to another stack's build.")
+                .text("cached-for", "Ask no registry, and prefer the image that this stack runs to an older one on a node.")
                 .header(REGISTRY_AUTH, LOGIN)
                 .returns::<Value>()),
         get("/images/search", Operator),

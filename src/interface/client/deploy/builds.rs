@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use swarmr_api_types::Service;
 use swarmr_api_types::image::ResolvedImage;
-use swarmr_compose::{PinnedImage, Stack, StackBuild};
+use swarmr_compose::{PinnedImage, Stack, StackBuild, StackPullPolicy};
 use swarmr_spec::build::is_internal;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
@@ -32,17 +32,26 @@ impl BuiltImages {
         let mut references = BTreeMap::new();
         let mut digests = BTreeMap::new();
         for build in &stack.builds {
+            if !stack.uses_image(&build.image) {
+                continue;
+            }
             let service = &build.service;
             let deployed = deployed_image(stack, build, existing);
-            if build.is_named
+            let policy = stack.pull_policy(&build.image);
+            let may_pull = build.is_named
+                && !matches!(
+                    policy,
+                    Some(StackPullPolicy::Never | StackPullPolicy::Build)
+                );
+            if may_pull
                 && build.built.is_none()
                 && !deployed
                     .as_ref()
                     .is_some_and(|it| is_internal(&it.reference))
             {
                 let should_resolve = match options.resolve {
-                    ResolvePolicy::Always => true,
-                    ResolvePolicy::Changed => deployed.is_none(),
+                    ResolvePolicy::Always if policy != Some(StackPullPolicy::Missing) => true,
+                    ResolvePolicy::Always | ResolvePolicy::Changed => deployed.is_none(),
                     ResolvePolicy::Never => false,
                 };
                 let resolved = if should_resolve {
@@ -81,7 +90,7 @@ impl BuiltImages {
                 ));
                 platforms = deployed.platforms;
                 deployed.reference
-            } else if build.is_named {
+            } else if may_pull {
                 continue;
             } else if change_log.mode == DeployMode::DryRun {
                 build.image.clone()
@@ -106,6 +115,10 @@ impl BuiltImages {
             }
         }
         Ok(images)
+    }
+
+    pub(super) fn insert(&mut self, reference: String, platforms: Vec<Platform>) {
+        self.0.insert(reference, platforms);
     }
 
     pub(super) fn contains(&self, reference: &str) -> bool {

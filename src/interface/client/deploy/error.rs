@@ -25,6 +25,10 @@ pub enum DeployError {
         "service {service} becomes a container of {owner}, and would also go on running on its own: remove it, or deploy with --prune"
     )]
     Joined { service: String, owner: String },
+    #[error(
+        "image {image} is not pulled because of its pull_policy, but {reason}: build or load it, or change the policy"
+    )]
+    NotPulled { image: String, reason: String },
     #[error("timed out: {left} tasks of removed services have not stopped")]
     TimedOut { left: usize },
     /// Progress could not be reported, for example because standard output is closed.

@@ -11,6 +11,7 @@ mod images;
 mod networks;
 mod objects;
 mod plan;
+mod pull_policy;
 mod remove;
 mod services;
 mod traefik;
@@ -57,20 +58,21 @@ pub async fn stack_services(client: &Client, stack: &str) -> Result<Vec<Service>
     client.call(api::services::list().query(&query)).await
 }
 
-/// Pins the stack's images, and warns about probable mistakes.
+/// Pins the stack's images, and warns about probable mistakes. Returns its deployed services.
 async fn prepare(
     options: &DeployOptions<'_>,
     stack: &mut Stack,
     change_log: &ChangeLog<'_>,
-) -> Result<(), DeployError> {
+) -> Result<Vec<Service>, DeployError> {
     let existing = stack_services(options.client, &stack.name).await?;
     if !options.prunes {
         check_joined_services(stack, &existing)?;
     }
     traefik::warn_about_labels(options.client, stack, change_log).await?;
-    let built = BuiltImages::substitute(options, stack, &existing, change_log).await?;
+    let mut built = BuiltImages::substitute(options, stack, &existing, change_log).await?;
+    pull_policy::pin_cached(options, stack, &existing, &mut built, change_log).await?;
     images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
-    Ok(())
+    Ok(existing)
 }
 
 /// Refuses to run a service twice, on its own and as a container of another.

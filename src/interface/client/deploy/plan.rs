@@ -3,11 +3,13 @@
 use std::io;
 
 use serde_json::{Value, json};
+use swarmr_api_types::Service;
 use swarmr_api_types::release::{ReleaseStatus, RollbackStatus, StackRelease};
 use swarmr_api_types::release_plan::{
     DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest, Rotation,
 };
 use swarmr_compose::{Stack, StackFile, advice_with_keys};
+use swarmr_spec::ServiceSpec;
 use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::release::{MAX_SOURCE_BYTES, ReleaseSource};
@@ -40,7 +42,7 @@ impl Plan {
         let client = options.client;
         // Read first, so that a release that changes the images that are kept below makes this plan stale.
         let newest = client.stack_status(&stack.name).await?.newest;
-        prepare(options, &mut stack, change_log).await?;
+        let existing = prepare(options, &mut stack, change_log).await?;
         let network_warnings = networks::check(client, &stack.networks).await?;
         let has_files = limit_source(&mut source);
         let own_networks = stack
@@ -55,6 +57,7 @@ impl Plan {
             registry_auth: logins
                 .filter_map(|(spec, login)| Some((spec.name.clone(), login.clone()?)))
                 .collect(),
+            sharing_services: sharing_services(&stack, &existing),
             services: stack.services,
             disabled_services: stack.disabled_services,
             selector_services: stack.selector_services,
@@ -209,6 +212,26 @@ impl Plan {
     pub async fn apply(&self, client: &Client) -> Result<u64, ClientError> {
         client.apply_release(&self.stack, &self.request).await
     }
+}
+
+/// Returns the unselected services that have a volume or a path in common with a new one.
+fn sharing_services(stack: &Stack, existing: &[Service]) -> Vec<String> {
+    let is_new = |spec: &&ServiceSpec| existing.iter().all(|it| it.spec.name != spec.name);
+    let mounts = stack
+        .services
+        .iter()
+        .filter(is_new)
+        .flat_map(ServiceSpec::mounts);
+    let sources = Vec::from_iter(
+        mounts
+            .map(|mount| &mount.source)
+            .filter(|it| !it.is_empty()),
+    );
+    let shares = |spec: &&ServiceSpec| {
+        !is_new(spec) && spec.mounts().any(|mount| sources.contains(&&mount.source))
+    };
+    let sharing = stack.unselected.iter().filter(shares);
+    sharing.map(|spec| spec.name.clone()).collect()
 }
 
 /// Drops the files if they are too large to be kept. Returns whether there are any.

@@ -47,8 +47,10 @@ pub struct Deployment {
     pub networks: Vec<NetworkCreate>,
     pub secrets: Vec<FileEntry<SecretSpec>>,
     pub configs: Vec<FileEntry<ConfigSpec>>,
-    /// The services of inactive profiles, which stay as they are.
+    /// The services that are not selected or whose profiles are inactive, which stay as they are.
     pub disabled_services: BTreeSet<String>,
+    /// Those of them whose data a new service may write to.
+    pub sharing_services: BTreeSet<String>,
     /// The registry credentials of services, by their names.
     pub logins: BTreeMap<String, RegistryAuth>,
     pub source: ReleaseSource,
@@ -90,7 +92,7 @@ pub struct Planner<'a> {
     target: Option<&'a Release>,
     /// The services that get their specs without running.
     skipped: BTreeSet<ServiceId>,
-    /// The services of inactive profiles, which stay as they are.
+    /// See [`Deployment::disabled_services`].
     disabled: BTreeSet<String>,
     preview: ReleasePlan,
     service_warnings: Summary,
@@ -145,7 +147,7 @@ impl<'a> Planner<'a> {
         self.check_names(&specs)?;
         self.disabled = desired.disabled_services;
         self.declare_kinds(&mut specs.services);
-        self.check_renames(&specs.services)?;
+        self.check_renames(&specs.services, &desired.sharing_services)?;
         self.bind_directories(&mut specs.services, found)?;
         self.plan_networks(desired.networks)?;
         let secrets = self.plan_files(desired.secrets, &specs.services)?;

@@ -34,12 +34,17 @@ fn common_data<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Option<&'a str> {
 impl Planner<'_> {
     /// Refuses to start a renamed service beside its predecessor. Lock files with a process ID do not
     /// work across containers, so two databases would both start, and corrupt their files.
-    pub(super) fn check_renames(&self, specs: &[ServiceSpec]) -> Result<(), RequestError> {
+    pub(super) fn check_renames(
+        &self,
+        specs: &[ServiceSpec],
+        sharing: &BTreeSet<String>,
+    ) -> Result<(), RequestError> {
         let state = self.state;
         let keeps_running = |spec: &ServiceSpec| !spec.mode.is_job() && spec.replicas() != Some(0);
         let left_out = state.stack_services(self.stack).filter(|old| {
             specs.iter().all(|spec| spec.name != old.name())
                 && (!self.options.prune || self.disabled.contains(old.name()))
+                && !sharing.contains(old.name())
                 && keeps_running(&old.spec)
                 && !old.stopped
                 && !state.runs_once(old)

@@ -160,7 +160,7 @@ pub fn outline(request: &Request, files: &Files) -> Outcome<Outline> {
         name.retain(|char| char.is_ascii_alphanumeric() || "-_".contains(char));
         let enabled = entries(&project.tree, "services")
             .iter()
-            .map(|service| service.key.clone());
+            .flat_map(load::with_pre_start_jobs);
         Outline {
             is_named: names[..2].iter().flatten().any(|name| !name.is_empty()),
             name: name.trim_start_matches(['-', '_']).to_owned(),

@@ -23,10 +23,7 @@ pub(super) const SERVICE: Keys = &[
     ),
     ("mac_address", ASSIGNED_ADDRESSES),
     ("models", "models are not supported"),
-    ("pre_start", "use x-swarmr.init_containers"),
     ("provider", "provider services are not supported"),
-    ("pull_policy", "tags are resolved at each deployment"),
-    ("pull_refresh_after", "tags are resolved at each deployment"),
     ("use_api_socket", "mount the socket instead"),
     (
         "volume_driver",

@@ -16,7 +16,9 @@ mod networks;
 mod objects;
 mod pod;
 mod ports;
+mod pre_start;
 mod protection;
+mod pull_policy;
 mod readiness;
 mod routes;
 mod service;
@@ -32,7 +34,7 @@ use swarmr_spec::namespace::{qualify, qualify_network};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
-use swarmr_spec::{NetworkSpec, ServiceSpec};
+use swarmr_spec::{NetworkSpec, ServiceSpec, image};
 
 use crate::fields::Fields;
 use crate::file_set::FileSet;
@@ -42,6 +44,7 @@ use crate::node::Node;
 use crate::variables::Variables;
 pub use build::{AdditionalContext, BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name};
 use mounts::VolumeDefinition;
+pub use pull_policy::StackPullPolicy;
 
 /// The label that ties objects to a stack.
 pub const NAMESPACE: &str = swarmr_spec::service::STACK_LABEL;
@@ -59,12 +62,18 @@ pub struct Stack {
     pub configs: Vec<StackFile>,
     /// The service specs, which refer to networks, secrets and configs by name.
     pub services: Vec<ServiceSpec>,
-    /// The names of the services whose profiles are not enabled. Pruning keeps them.
+    /// The names of the services whose profiles are not enabled, or that are unselected. Pruning keeps
+    /// them.
     pub disabled_services: Vec<String>,
+    /// The services that [`Self::select`] has left out.
+    pub unselected: Vec<ServiceSpec>,
     /// They refer to their networks by name.
     pub selector_services: Vec<SelectorServiceSpec>,
     pub network_policies: Vec<NetworkPolicySpec>,
+    /// Also those of unselected services, whose images a selected one may be built from.
     pub builds: Vec<StackBuild>,
+    /// By the familiar names of the images.
+    pub pull_policies: BTreeMap<String, StackPullPolicy>,
 }
 
 impl Stack {
@@ -72,6 +81,17 @@ impl Stack {
     pub fn defines(&self, service: &str) -> bool {
         self.services.iter().any(|spec| spec.name == service)
             || self.disabled_services.iter().any(|name| name == service)
+    }
+
+    /// Returns whether a container of a selected service has the image of this name.
+    pub fn uses_image(&self, name: &str) -> bool {
+        let name = image::familiar(name);
+        let mut images = self.services.iter().flat_map(ServiceSpec::images);
+        images.any(|used| image::familiar(used) == name)
+    }
+
+    pub fn pull_policy(&self, name: &str) -> Option<StackPullPolicy> {
+        self.pull_policies.get(&image::familiar(name)).copied()
     }
 
     /// Moves the objects that the file names explicitly, and the references to them, into a namespace,
@@ -259,12 +279,15 @@ pub(crate) fn convert(
     links::add_aliases(&scope, &mut services);
     let builds = services.iter_mut().filter_map(|it| it.build.take());
     let builds = builds.collect();
+    let pull_policies = pull_policy::by_image(&mut services);
+    let steps = pre_start::take_steps(&scope, &mut services);
     let written_cycle = extension::cycle(services.iter().map(|it| &it.spec));
     let mut services = task::merge(&scope, services);
     if let Some(cycle) = written_cycle.or_else(|| extension::cycle(services.iter())) {
         let message = format!("dependency cycle between services: {}", cycle.join(", "));
         findings.error(&place, "services", message);
     }
+    pre_start::lower(&scope, &mut services, steps);
     let mut selector_services = Vec::new();
     let mut network_policies = Vec::new();
     // Only read if present, so that the key is not listed among the expected ones of a Compose file.
@@ -289,8 +312,10 @@ pub(crate) fn convert(
         configs: scope.configs.values().cloned().collect(),
         services,
         disabled_services: left_out.iter().map(|name| scope.scoped(name)).collect(),
+        unselected: Vec::new(),
         selector_services,
         network_policies,
         builds,
+        pull_policies,
     }
 }

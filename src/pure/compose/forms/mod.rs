@@ -22,7 +22,7 @@ pub use paths::Folder;
 pub(crate) use volumes::relative_mounts;
 
 /// Keys whose short syntax cannot be parsed before interpolation.
-const PARSED: [&str; 10] = [
+const PARSED: [&str; 11] = [
     "command",
     "devices",
     "entrypoint",
@@ -30,6 +30,7 @@ const PARSED: [&str; 10] = [
     "label_file",
     "ports",
     "post_start",
+    "pre_start",
     "pre_stop",
     "security_opt",
     "volumes",
@@ -105,7 +106,7 @@ fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
             "dns" | "dns_search" | "dns_opt" | "tmpfs" | "profiles" => one_to_list(node),
             "label_file" => each(node, |item| folder.resolve(Some(item))),
             "command" | "entrypoint" => words_to_list(node, &at, findings),
-            "post_start" | "pre_stop" => each(node, |hook| {
+            "pre_start" | "post_start" | "pre_stop" => each(node, |hook| {
                 if let Some(command) = hook.get_mut("command") {
                     words_to_list(command, &at, findings);
                 }

@@ -349,6 +349,21 @@ impl<'a> Loader<'a> {
     }
 }
 
+/// Names the job for a step of a service's `pre_start`. `number` starts at 1.
+pub(crate) fn pre_start_job(service: &str, number: usize) -> String {
+    format!("{service}-pre-start-{number}")
+}
+
+/// Returns a service's name, and those of the jobs that its `pre_start` may become.
+pub(crate) fn with_pre_start_jobs(service: &Entry) -> Vec<String> {
+    let steps = match service.node.get("pre_start").map(|it| &it.value) {
+        Some(Value::List(steps)) => steps.len(),
+        _ => 0,
+    };
+    let jobs = (1..=steps).map(|number| pre_start_job(&service.key, number));
+    jobs.chain([service.key.clone()]).collect()
+}
+
 /// Removes the services whose profiles are not enabled, and the optional dependencies on them.
 fn remove_disabled_services(
     tree: &mut Node,
@@ -372,7 +387,7 @@ fn remove_disabled_services(
             || profiles.contains("*")
             || own.iter().any(|profile| profiles.contains(profile));
         if !is_enabled {
-            left_out.insert(service.key.clone());
+            left_out.extend(with_pre_start_jobs(service));
         }
         is_enabled
     });

@@ -265,6 +265,11 @@ OTHER = lines(r"""
     volumes: ['/a:/a:cached']
     stop_grace_period: 1w2d ;; healthcheck: {interval: 1d, start_period: 1.5d}
     deploy: {update_config: {delay: 1d, monitor: 1w}, restart_policy: {delay: 1d12h, window: 1w}}
+    pre_start: [{command: c}]
+    pre_start: [{command: a b, environment: [B=2], working_dir: /b}, {image: "db:1"}] ;; user: a ;; environment: [A=1]
+    pull_policy: always
+    pull_policy: every_1w2d
+    pull_policy: refresh ;; pull_refresh_after: 1h
     restart: no
     scale: 2
     scale: "2" ;; deploy: {replicas: 2}
@@ -298,9 +303,7 @@ IGNORED = lines("""
     network_mode: container:other
     networks: {front: {ipv4_address: 192.0.2.5, ipv6_address: "2001:db8::5", link_local_ips: [169.254.0.5]}}
     networks: {front: {mac_address: "02:00:00:00:00:01", interface_name: eth5, priority: 10, gw_priority: 1}}
-    pre_start: [{command: c}]
     provider: {type: cloud}
-    pull_policy: always
     use_api_socket: true
     volumes: ["/a:/a:z", "/b:/b:ro,Z"]
     volumes: [{type: bind, source: /a, target: /a, bind: {selinux: z, create_host_path: false}}]
@@ -346,6 +349,7 @@ INVALID = lines(r"""
     ports: [{published: 80}]
     ports: 80
     profiles: {a: b}
+    pull_policy: sometimes
     profiles: [[a]]
     secrets: [undefined]
     secrets: [{source: key, unknown: 1}]
@@ -496,8 +500,7 @@ def cases() -> list[Case]:
         with_top_level("version: '3.8'"),
         with_top_level("version: '3.8'", "depends_on: [other]").differs(LENIENT, "accepted with a warning"),
         with_keys("volumes: ['/a:/x:nocopy']").differs(IGNORED_KEYS, "Mounts", "printed", "warning"),
-        # Compose does not print these two.
-        with_keys("pull_policy: refresh\npull_refresh_after: 1h").differs(IGNORED_KEYS, "warning"),
+        # Compose does not print this form.
         with_top_level("models: {it: {model: ai/small}}", "models: [it]").differs(IGNORED_KEYS, "warning"),
         with_top_level("models: {it: {model: ai/small}}", "models: {it: {model_var: M}}"),
         with_top_level("networks: {it: {driver: bridge}}").differs(SWARM_RULES, "Driver"),

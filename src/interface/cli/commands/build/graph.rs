@@ -19,6 +19,20 @@ pub(crate) struct SharedBuild<'a> {
     pub(crate) services: Vec<&'a StackBuild>,
 }
 
+impl SharedBuild<'_> {
+    /// Returns whether it takes the image of `other`, as a base or as an additional context.
+    pub(crate) fn needs(&self, other: &StackBuild) -> bool {
+        let is_other = |image: &str| context_name(image) == context_name(&other.image);
+        let mut contexts = self.owner.options.additional_contexts.values();
+        self.job.base_names().iter().any(|name| is_other(name))
+            || contexts.any(|source| match source {
+                AdditionalContext::Service(service) => *service == other.service,
+                AdditionalContext::Image(image) => is_other(image),
+                AdditionalContext::Directory(_) | AdditionalContext::Url(_) => false,
+            })
+    }
+}
+
 /// Builds in the order in which they run.
 pub(crate) struct BuildGraph<'a>(Vec<Step<'a>>);
 

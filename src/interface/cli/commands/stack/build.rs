@@ -1,10 +1,10 @@
 //! `stack deploy --build`: builds the images of the services that have `build`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use clap::Args;
 use swarmr_client::deploy::{DeployMode, files_of};
-use swarmr_compose::{Finding, PrivateFiles, Stack, StackBuild, summarize};
+use swarmr_compose::{Finding, PrivateFiles, Stack, StackBuild, StackPullPolicy, summarize};
 use swarmr_spec::image::familiar;
 use swarmr_spec::policy::RestartCondition;
 
@@ -52,29 +52,57 @@ impl BuildFlags {
         source: &mut Source,
         stack: &Stack,
     ) -> Result<(), Failure> {
-        if self.build && !stack.builds.is_empty() {
+        if stack
+            .builds
+            .iter()
+            .any(|build| self.build || is_always_built(stack, build))
+        {
             self.private_files = private_files::find(source)?;
         }
         Ok(())
     }
 
-    /// Runs the stack's builds, and records their images in it. Without `--build`, only reports that
-    /// there are some.
+    /// Runs the stack's builds, and records their images in it. Without `--build`, it runs only those
+    /// with `pull_policy: build`, and reports that there are others.
     pub(super) async fn run(
         &self,
         context: &Context,
         stack: &mut Stack,
         settings: BuildSettings,
     ) -> Result<(), Failure> {
-        if !self.build {
-            return skip(context, stack, settings.mode);
+        if self.build {
+            return self.build_images(context, stack, settings).await;
         }
+        let all = std::mem::take(&mut stack.builds).into_iter();
+        let (requested, others): (Vec<_>, Vec<_>) =
+            all.partition(|build| is_always_built(stack, build));
+        stack.builds = others;
+        skip(context, stack, settings.mode)?;
+        if !requested.is_empty() {
+            let others = std::mem::replace(&mut stack.builds, requested);
+            self.build_images(context, stack, settings).await?;
+            stack.builds.extend(others);
+        }
+        Ok(())
+    }
+
+    /// Builds the images of the selected services, and those that they are built from.
+    async fn build_images(
+        &self,
+        context: &Context,
+        stack: &mut Stack,
+        settings: BuildSettings,
+    ) -> Result<(), Failure> {
         report_findings(context, &stack.builds)?;
         check_names(&stack.builds)?;
         remove_build_secrets(stack);
         // All inputs are checked first, so that a mistake in the last does not show only after minutes.
         let mut builds: Vec<SharedBuild<'_>> = Vec::new();
-        for build in &stack.builds {
+        let (mut pending, unused): (VecDeque<&StackBuild>, VecDeque<&StackBuild>) = stack
+            .builds
+            .iter()
+            .partition(|build| stack.uses_image(&build.image));
+        while let Some(build) = pending.pop_front() {
             let owner = owner(stack, build);
             let image = familiar(&owner.image);
             if let Some(shared) = builds
@@ -87,11 +115,13 @@ impl BuildFlags {
             let job = self.job(owner, &settings).await;
             let mut job = job.map_err(|failure| about(failure, owner))?;
             job.set_owner(&format!("{}_{}", stack.name, owner.service));
-            builds.push(SharedBuild {
+            let shared = SharedBuild {
                 job,
                 owner,
                 services: vec![build],
-            });
+            };
+            pending.extend(unused.iter().copied().filter(|other| shared.needs(other)));
+            builds.push(shared);
         }
         if self.refuses_hidden_source {
             check_volumes(stack, &builds)?;
@@ -133,6 +163,10 @@ impl BuildFlags {
         }
         Ok(job)
     }
+}
+
+fn is_always_built(stack: &Stack, build: &StackBuild) -> bool {
+    stack.pull_policy(&build.image) == Some(StackPullPolicy::Build)
 }
 
 /// Explains what happens to the builds without `--build`.
@@ -239,7 +273,9 @@ fn owner<'a>(stack: &'a Stack, build: &'a StackBuild) -> &'a StackBuild {
     }
     let keeps_running = |build: &StackBuild| {
         let name = format!("{}_{}", stack.name, build.service);
-        let spec = stack.services.iter().find(|spec| spec.name == name);
+        // The name must not depend on which services are selected.
+        let mut specs = stack.services.iter().chain(&stack.unselected);
+        let spec = specs.find(|spec| spec.name == name);
         spec.is_some_and(|spec| {
             let policy = spec.task_template.restart_policy.as_ref();
             !spec.mode.is_job() && policy.is_none_or(|it| it.condition() == RestartCondition::Any)

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan};
+use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy};
 use swarmr_compose::application::GENERATED_FILE;
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::release::ReleaseSource;
@@ -103,6 +103,7 @@ pub(super) async fn release(
     mut source: ReleaseSource,
 ) -> Result<(), Failure> {
     let name = stack.name.clone();
+    args.images.override_pull_policies(&mut stack);
     let mode = if args.dry_run {
         DeployMode::DryRun
     } else {
@@ -174,6 +175,7 @@ pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failur
              \"swarmr deploy\"; for its plan, run \"swarmr deploy --dry-run\"",
         );
     }
+    args.images.override_pull_policies(&mut stack);
     build::skip(context, &mut stack, DeployMode::DryRun)?;
     let command = ReleaseCommand {
         context,
@@ -201,7 +203,7 @@ async fn deploy(
     let client = &command.context.client;
     let options = DeployOptions {
         client,
-        resolve: images.resolve_image,
+        resolve: images.resolve_image.unwrap_or(ResolvePolicy::Always),
         logins: images.logins(&stack.services).await?,
         prunes: release_options.prune,
     };

@@ -3,6 +3,7 @@
 use clap::Args;
 use futures::future::try_join_all;
 use swarmr_client::deploy::ResolvePolicy;
+use swarmr_compose::Stack;
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::login;
@@ -11,9 +12,9 @@ use crate::output::failure::Failure;
 #[derive(Debug, Args)]
 pub(super) struct ImageFlags {
     /// When to resolve image tags to digests: always, changed (only if the Compose file's image
-    /// changed) or never
-    #[arg(long, value_name = "WHEN", default_value = "always", value_parser = parse_resolve_policy)]
-    pub(super) resolve_image: ResolvePolicy,
+    /// changed) or never [default: as "pull_policy" says, or else always]
+    #[arg(long, value_name = "WHEN", value_parser = parse_resolve_policy)]
+    pub(super) resolve_image: Option<ResolvePolicy>,
     /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
     /// of their own
     #[arg(long)]
@@ -30,6 +31,13 @@ fn parse_resolve_policy(text: &str) -> Result<ResolvePolicy, &'static str> {
 }
 
 impl ImageFlags {
+    /// Lets `--resolve-image` win over the files.
+    pub(super) fn override_pull_policies(&self, stack: &mut Stack) {
+        if self.resolve_image.is_some() {
+            stack.pull_policies.clear();
+        }
+    }
+
     /// Returns each service's registry credentials, if any. Empty without `--with-registry-auth`.
     pub(super) async fn logins(
         &self,

@@ -50,9 +50,10 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
         return reply::ok(&repository.inspect(name, registry::DEADLINE).await?);
     }
     let holders = api.control.image_holders(&image::familiar(name)).await;
-    let resolution = match req.query.get("stack") {
-        Some(stack) => resolve_for_stack(api, &repository, name, holders, stack).await,
-        None => resolve(api, &repository, name, &holders).await,
+    let resolution = match (req.query.get("cached-for"), req.query.get("stack")) {
+        (Some(stack), _) => resolve_cached(api, &repository, name, &holders, stack).await,
+        (None, Some(stack)) => resolve_for_stack(api, &repository, name, holders, stack).await,
+        (None, None) => resolve(api, &repository, name, &holders).await,
     };
     // Docker's client shows only the warnings of the service write that follows, so store the
     // warnings for that request unless the client requested them here.
@@ -84,13 +85,7 @@ pub(crate) async fn resolve(
     name: &str,
     holders: &[ImageHolder],
 ) -> Result<Resolution, ApiError> {
-    let resolver = Resolver {
-        api,
-        repository,
-        name: image::familiar(name),
-        here: api.here(),
-        holders,
-    };
+    let resolver = Resolver::new(api, repository, name, holders);
     let builds = resolver.builds();
     let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
     let limit = if builds.iter().any(is_certain) {
@@ -104,6 +99,23 @@ pub(crate) async fn resolve(
     }
 }
 
+/// Resolves a tag without asking the registry: to a build, to what `stack` runs, or to a node's image.
+async fn resolve_cached(
+    api: &Api,
+    repository: &Repository<'_>,
+    name: &str,
+    holders: &[ImageHolder],
+    stack: &str,
+) -> Result<Resolution, ApiError> {
+    let resolver = Resolver {
+        cached_for: Some(stack),
+        ..Resolver::new(api, repository, name, holders)
+    };
+    let error = ApiError::new(StatusCode::NOT_FOUND, "no node can provide it".to_owned());
+    let builds = resolver.builds();
+    resolver.without_registry(error, &builds).await
+}
+
 pub(crate) fn digest_in(description: &Value) -> Option<&str> {
     description.get("Descriptor")?.get("digest")?.as_str()
 }
@@ -114,9 +126,27 @@ struct Resolver<'a> {
     name: String,
     here: Option<NodeId>,
     holders: &'a [ImageHolder],
+    /// The stack that has chosen not to ask the registry. Only its own services count as deployed.
+    cached_for: Option<&'a str>,
 }
 
 impl<'a> Resolver<'a> {
+    fn new(
+        api: &'a Api,
+        repository: &'a Repository<'a>,
+        name: &str,
+        holders: &'a [ImageHolder],
+    ) -> Self {
+        Self {
+            api,
+            repository,
+            name: image::familiar(name),
+            here: api.here(),
+            holders,
+            cached_for: None,
+        }
+    }
+
     fn origin(&self, holder: &ImageHolder) -> ImageOrigin {
         holder.origin(&self.repository.name)
     }
@@ -248,7 +278,7 @@ impl<'a> Resolver<'a> {
         let is_unpublished = !resolution.is_from_registry
             && (error.status == StatusCode::NOT_FOUND
                 || (is_build && host == "docker.io" && is_denial(&error)));
-        if !is_unpublished {
+        if !is_unpublished && self.cached_for.is_none() {
             let digest = digest_in(&resolution.description).unwrap_or_default();
             let warning = format!(
                 "cannot resolve {name} in registry {host}, using {name}@{digest} {used}: {}",
@@ -265,6 +295,7 @@ impl<'a> Resolver<'a> {
         let state = self.api.local_state();
         let (service, container, digest) = state
             .services()
+            .filter(|service| self.cached_for.is_none() || service.spec.stack() == self.cached_for)
             .flat_map(|service| service.spec.containers().map(move |it| (service, it)))
             .filter_map(|(service, container)| {
                 let pinned = &container.spec.image;

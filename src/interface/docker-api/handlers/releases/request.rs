@@ -42,6 +42,7 @@ pub(super) struct RawStack {
     pub(super) configs: Vec<Value>,
     pub(super) services: Vec<Value>,
     pub(super) disabled_services: BTreeSet<String>,
+    pub(super) sharing_services: BTreeSet<String>,
     pub(super) selector_services: Vec<Value>,
     pub(super) network_policies: Vec<Value>,
     pub(super) registry_auth: BTreeMap<String, String>,
@@ -111,6 +112,7 @@ impl RawStack {
             secrets: decode_files(&self.secrets)?,
             configs: decode_files(&self.configs)?,
             disabled_services: self.disabled_services.clone(),
+            sharing_services: self.sharing_services.clone(),
             source: decode_all(self.source.as_slice())?
                 .pop()
                 .unwrap_or_default(),

@@ -95,10 +95,10 @@ fn partly_supported_keys_convert_with_a_warning() {
             "pid: container:b is ignored",
         ),
         (
-            "pre_start: [{command: [x]}]",
-            "~/Args",
-            Value::Null,
-            "pre_start: ignored",
+            "pre_start: [{command: [x]}]\n    volumes: [/cache]",
+            "/1/TaskTemplate/ContainerSpec/Args",
+            json!(["x"]),
+            "cannot share the anonymous volume at /cache",
         ),
         (
             "deploy: {restart_policy: {condition: always}}",
@@ -262,6 +262,23 @@ fn harmless_keys_share_one_warning() {
     let compose = format!("{SERVICE}expose: [1]\n  b: {{image: b, expose: [2], attach: false}}");
     let (_, findings) = load(&[("c.yml", compose)], &[]);
     assert_eq!(findings, "warning: c.yml:4: ignored in a cluster: expose\n");
+}
+
+#[test]
+fn the_objects_of_a_stack_may_have_long_names() {
+    let file = |length: usize| {
+        let name = "n".repeat(length);
+        format!(
+            "services: {{{name}: {{image: a, networks: [{name}], x-swarmr: {{env_secrets: ['A={name}']}}}}}}\n\
+             networks: {{{name}: {{}}}}\nsecrets: {{{name}: {{content: a}}}}"
+        )
+    };
+    let (services, findings) = load(&[("c.yml", file(158))], &[]);
+    assert_eq!(findings, "");
+    let aliases = at(&services, "/0/TaskTemplate/Networks/0/Aliases");
+    assert_eq!(aliases, json!(["n".repeat(158)]));
+    let (_, findings) = load(&[("c.yml", file(159))], &[]);
+    assert!(findings.contains("1 to 160 letters"), "{findings}");
 }
 
 #[test]

@@ -9,9 +9,12 @@ mod forms;
 mod malformed;
 mod merging;
 mod pods;
+mod pre_start;
 mod properties;
 mod protection;
+mod pull_policy;
 mod routes;
+mod selection;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};

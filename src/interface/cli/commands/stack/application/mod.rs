@@ -9,6 +9,7 @@ use clap::{Arg, Args, Id};
 use swarmr_client::api;
 use swarmr_client::deploy::stack_services;
 use swarmr_compose::application::{Application, outline};
+use swarmr_compose::record_selection;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
 
@@ -21,6 +22,10 @@ use crate::output::failure::Failure;
 #[derive(Debug, Args)]
 #[command(mut_args(adapt))]
 pub(crate) struct ApplicationArgs {
+    /// Deploy only these services, the jobs that they await, and dependencies that are not deployed yet
+    /// [default: all]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
     #[command(flatten)]
     project: ProjectArgs,
     #[command(flatten)]
@@ -41,7 +46,11 @@ fn adapt(argument: Arg) -> Arg {
 }
 
 pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), Failure> {
-    let ApplicationArgs { project, mut flags } = args;
+    let ApplicationArgs {
+        services: selected,
+        project,
+        mut flags,
+    } = args;
     flags.build.build = true;
     flags.build.refuses_hidden_source = true;
     flags.rollback = true;
@@ -67,7 +76,7 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         deployed,
         environment,
     };
-    let (mut stack, kept) = source.load_with(context, |request, files| {
+    let (mut stack, mut kept) = source.load_with(context, |request, files| {
         application.convert(request, files)
     })?;
     omit_unknown_readiness(context, &mut stack.services).await;
@@ -84,6 +93,12 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         guards::check_data(context, &name, &application.deployed, &stack.services).await?;
     } else if application.environment.is_none() {
         guards::check_production(context, &outline.name, &name).await?;
+    }
+    stack
+        .select(&selected, &application.deployed)
+        .map_err(Failure::usage)?;
+    if !stack.unselected.is_empty() {
+        record_selection(&mut kept, &selected);
     }
     if !flags.quiet {
         context.say(&format!(
