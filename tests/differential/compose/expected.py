@@ -436,7 +436,8 @@ def dependencies(keys: Json, enabled: set[str]) -> list[Json]:
         condition = dependency.pop("condition").split("_")[1]
         if name in enabled:
             gates_updates = {"OnUpdate": True} if restart or condition != "started" else {}
-            result.append({"Service": f"{STACK}_{name}", "Condition": condition, **gates_updates, **optional, **restart})
+            settings = gates_updates | optional | restart
+            result.append({"Service": f"{STACK}_{name}", "Condition": condition, **settings})
     return result
 
 

@@ -9,6 +9,7 @@ use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::extension::{
     ContainerOptions, ContainerRole, Extension, HostConfig, TaskContainer,
 };
+use swarmr_spec::host_directory::{DIRECTORY_LABEL, SHARED_LABEL};
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::{Labels, Replicated};
 use swarmr_spec::validate::validate;
@@ -215,7 +216,13 @@ impl Step {
         };
         extension.remove_unused_task_volumes();
         let written_image = self.image.as_ref().or_else(|| service.labels.get(IMAGE));
-        let labels = Labels::from([(IMAGE.to_owned(), written_image.cloned().unwrap_or_default())]);
+        let written_image = written_image.cloned().unwrap_or_default();
+        // These describe the mounts. Other labels could give the job the service's routes or backups.
+        let mut labels = service.labels.clone();
+        labels.retain(|label, _| {
+            label.starts_with(DIRECTORY_LABEL) || label.starts_with(SHARED_LABEL)
+        });
+        labels.insert(IMAGE.to_owned(), written_image);
         ServiceSpec {
             name: pre_start_job(&service.name, self.number),
             labels: scope.with_stack_label(labels),
