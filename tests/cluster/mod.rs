@@ -45,6 +45,7 @@ mod readiness;
 mod reads;
 mod refusal;
 mod registries;
+mod release_checks;
 mod release_dependencies;
 mod release_transitions;
 mod releases;

@@ -176,6 +176,9 @@ impl Attacker {
             Request::MemberId => ControlRequest::MemberId,
             Request::StateDigest => ControlRequest::StateDigest { index: 1 },
             Request::Diverged => ControlRequest::Diverged,
+            Request::InspectRelease => ControlRequest::InspectRelease(
+                swarmr_protocol::release::ReleaseQuery::Exits(Vec::new()),
+            ),
             Request::HandOverImages => ControlRequest::HandOverImages,
             Request::RetainedLogs => {
                 ControlRequest::RetainedLogs(swarmr_protocol::logs::LogFilter::All)

@@ -15,9 +15,13 @@ use swarmr_protocol::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
 use swarmr_protocol::load::{
-    CounterSample, DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
+    CounterSample, DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, TaskRequests,
+    Usage,
 };
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
+use swarmr_protocol::release::{
+    PortClaim, PortConflict, PortHolder, PortPurpose, ReleaseFacts, ReleaseQuery, RouteRequest,
+};
 use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::upgrade::{
     ArtifactChunk, ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact,
@@ -27,7 +31,9 @@ use swarmr_protocol::volume::{
     ArchiveError, ArchiveMessage, HeldVolume, Quiesce, TransferRefusal, TransferReply,
     TransferRequest, VolumeUser,
 };
+use swarmr_spec::extension::PortBinding;
 use swarmr_spec::protection::SnapshotCommand;
+use swarmr_spec::service::Protocol;
 use swarmr_spec::{
     Availability, ClusterId, Digest, Nanos, NodeId, Role, ServiceId, TaskId, Timestamp,
 };
@@ -88,6 +94,17 @@ fn call_format_is_compatible_with_releases() {
         digest: Digest::from_bytes([7; 32]),
         format: ArtifactFormat::Deb,
     };
+    let task_id = TaskId::from_bits(5);
+    let claim = PortClaim {
+        service: ServiceId::from_bits(4),
+        binding: PortBinding {
+            protocol: Protocol::Tcp,
+            port: 8080,
+            host_ip: Some(Ipv4Addr::LOCALHOST.into()),
+        },
+        purpose: PortPurpose::Mesh,
+    };
+    let conflict = |holder| PortConflict { claim, holder };
     let requests = [
         ControlRequest::Ping,
         ControlRequest::Propose(Box::new(Op::RemoveNode {
@@ -170,6 +187,18 @@ fn call_format_is_compatible_with_releases() {
         ControlRequest::MemberId,
         ControlRequest::StateDigest { index: 12 },
         ControlRequest::Diverged,
+        ControlRequest::InspectRelease(ReleaseQuery::Exits(vec![task_id])),
+        ControlRequest::InspectRelease(ReleaseQuery::Response {
+            task: task_id,
+            request: RouteRequest {
+                port: 80,
+                tls: false,
+                path: text("/"),
+                headers: [(text("host"), text("shop.test"))].into(),
+            },
+        }),
+        ControlRequest::InspectRelease(ReleaseQuery::Traffic(vec![claim.service])),
+        ControlRequest::InspectRelease(ReleaseQuery::Ports(vec![claim])),
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -296,6 +325,19 @@ fn call_format_is_compatible_with_releases() {
         ControlResponse::Moves(vec![manager()]),
         ControlResponse::MemberId(Some(12)),
         ControlResponse::StateDigest(Some(7)),
+        ControlResponse::ReleaseFacts(ReleaseFacts::Pending),
+        ControlResponse::ReleaseFacts(ReleaseFacts::Exited(vec![task_id])),
+        ControlResponse::ReleaseFacts(ReleaseFacts::Status(500)),
+        ControlResponse::ReleaseFacts(ReleaseFacts::NoResponse(text("connection refused"))),
+        ControlResponse::ReleaseFacts(ReleaseFacts::Traffic(vec![TaskRequests {
+            task: task_id,
+            requests: 9,
+            errors: 2,
+        }])),
+        ControlResponse::ReleaseFacts(ReleaseFacts::PortConflicts(vec![
+            conflict(PortHolder::Container(text("web"))),
+            conflict(PortHolder::Process(Some(text("nginx (process 7)")))),
+        ])),
     ];
     check_all_variants_as(
         &mut group,

@@ -24,7 +24,7 @@ impl fmt::Display for Holder {
 }
 
 /// Returns the process that listens on `binding` in this network namespace, if it is visible.
-pub(super) fn holder_of(binding: PortBinding) -> Option<Holder> {
+pub fn holder_of(binding: PortBinding) -> Option<Holder> {
     let protocol = binding.protocol;
     let inodes: Vec<u64> = ["", "6"]
         .iter()

@@ -63,7 +63,7 @@ use family::{Address, Family};
 pub(crate) use firewall::EngineRules;
 pub use firewall::{EngineRulesCache, Firewall, FirewallError};
 pub use hold::{HeldSocket, HoldProblem, Holds};
-pub use holder::Holder;
+pub use holder::{Holder, holder_of};
 pub use nft::{NftError, Outcome};
 pub use obstruction::Obstruction;
 pub use policy::{

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use swarmr_net::balance::PortBinding;
 use swarmr_net::host_firewall::HostFirewall;
 
 /// The complete desired state of this node's overlays, load balancing, network policies and DNS.
@@ -99,6 +100,8 @@ pub enum Concern {
     Bridge(String),
     /// All encrypted networks.
     Encrypted,
+    /// A published port that is not bound.
+    Port(PortBinding),
     /// No network in particular.
     Node,
 }

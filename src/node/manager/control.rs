@@ -84,6 +84,7 @@ pub(crate) async fn answer(
         | ControlRequest::RetainedLogs(_)
         | ControlRequest::RetainedLogPart { .. }
         | ControlRequest::Examine { .. }
+        | ControlRequest::InspectRelease(_)
         | ControlRequest::Images
         | ControlRequest::RemoveImage { .. }
         | ControlRequest::Volumes

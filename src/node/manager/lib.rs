@@ -71,6 +71,8 @@ use self::store::Store;
 use self::transport::QuicTransport;
 use self::unresponsive::Missing;
 
+pub use self::leader::ReleaseInspector;
+
 /// Entries between snapshots, unless they are large; the same as Docker's default.
 const SNAPSHOT_EVERY: u64 = 10_000;
 /// Log entries that are kept although a snapshot covers them, so that lagging members can catch up
@@ -99,6 +101,7 @@ pub struct ManagerConfig {
     pub sealing: Option<Sealing>,
     /// The transport for fetching the nodes' resource usage.
     pub loads: Arc<dyn LoadSource>,
+    pub inspector: Arc<dyn ReleaseInspector>,
     /// Whether another manager has reached this one at its recorded address. Until then this
     /// manager requests no votes, because another host may run with a copy of its disk, and the two
     /// hosts would count as one candidate.
@@ -177,6 +180,7 @@ impl Manager {
         tracker.spawn_critical(follow_leadership(
             store.clone(),
             loads.clone(),
+            config.inspector.clone(),
             membership,
             lead,
             tracker.clone(),
@@ -357,6 +361,7 @@ impl Manager {
 async fn follow_leadership(
     store: Store,
     loads: Arc<LoadReader>,
+    inspector: Arc<dyn ReleaseInspector>,
     membership: Arc<Membership>,
     lead: watch::Sender<Option<LeaderHandle>>,
     tracker: TaskTracker,
@@ -393,6 +398,7 @@ async fn follow_leadership(
                 store.clone(),
                 term,
                 loads.clone(),
+                inspector.clone(),
                 Liveness::new(membership.view(), previous.take()),
                 &tracker,
                 term_ended.clone(),

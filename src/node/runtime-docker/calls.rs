@@ -15,6 +15,7 @@ use bollard::query_parameters::{
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use swarmr_io::fetch::fetch;
+use swarmr_protocol::release::RouteRequest;
 use swarmr_runtime::confinement::Confinement;
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::counters::Counters;
@@ -25,9 +26,9 @@ use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use swarmr_runtime::traffic::TrafficWatch;
 use swarmr_runtime::{
-    ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
-    ListedContainer, ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
-    StandaloneContainer, VolumeUsers, WritableMount,
+    ContainerPort, ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord,
+    LABEL_CLUSTER, ListedContainer, ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError,
+    RuntimeEvent, StandaloneContainer, VolumeUsers, WritableMount,
 };
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
@@ -42,7 +43,8 @@ use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
 use crate::traffic::KernelTraffic;
 use crate::{
-    Client, Docker, disruptions, exit, images, logs, observe, probe, sandbox, standalone, volumes,
+    Client, Docker, disruptions, exit, images, logs, observe, probe, published_ports, response,
+    sandbox, standalone, volumes,
 };
 
 /// Deadline for connecting to a container's metrics port.
@@ -390,6 +392,21 @@ impl Runtime for Docker {
 
     async fn disconnect_all(&self, network: &str) -> Result<(), RuntimeError> {
         standalone::disconnect_all(&*self.client().await?, network).await
+    }
+
+    async fn published_ports(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<Vec<ContainerPort>, RuntimeError> {
+        published_ports::list(&*self.client().await?, cluster).await
+    }
+
+    async fn response_status(
+        &self,
+        container: &ContainerStatus,
+        request: &RouteRequest,
+    ) -> Result<u16, String> {
+        response::status(container, request).await
     }
 
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {

@@ -20,6 +20,8 @@ mod network;
 mod network_body;
 mod observe;
 mod probe;
+mod published_ports;
+mod response;
 mod sandbox;
 mod settings;
 mod standalone;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
+use swarmr_protocol::release::{RESPONSE_TIMEOUT, RouteRequest};
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
 use swarmr_spec::secret::SecretPayload;
@@ -25,9 +26,9 @@ use crate::images::{ImageConfig, PullEvent};
 use crate::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use crate::traffic::TrafficWatch;
 use crate::{
-    ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
-    ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
-    VolumeUsers, WritableMount,
+    ContainerPort, ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord,
+    ListedContainer, ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    StandaloneContainer, VolumeUsers, WritableMount,
 };
 
 /// Deadline for scraping a container's metrics. It is short because other scrapes are waiting.
@@ -302,6 +303,24 @@ impl Runtime for Bounded {
             self.inner.disconnect_all(name),
         )
         .await
+    }
+
+    async fn published_ports(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<Vec<ContainerPort>, RuntimeError> {
+        let call = self.inner.published_ports(cluster);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn response_status(
+        &self,
+        container: &ContainerStatus,
+        request: &RouteRequest,
+    ) -> Result<u16, String> {
+        let call = self.inner.response_status(container, request);
+        let status = timeout(RESPONSE_TIMEOUT, call).await;
+        status.unwrap_or_else(|_| Err(format!("no response within {RESPONSE_TIMEOUT:?}")))
     }
 
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {

@@ -32,7 +32,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
-use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_protocol::release::RouteRequest;
+use swarmr_spec::extension::{MetricsEndpoint, PortBinding};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::subnet6::Subnet6;
@@ -257,6 +258,17 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(Vec::new())
     }
 
+    /// Lists the host ports of all running containers.
+    async fn published_ports(&self, cluster: ClusterId)
+    -> Result<Vec<ContainerPort>, RuntimeError>;
+
+    /// Sends a request to a running container, and returns the status after its local redirects.
+    async fn response_status(
+        &self,
+        container: &ContainerStatus,
+        request: &RouteRequest,
+    ) -> Result<u16, String>;
+
     /// Yields whenever the result of [`standalone_containers`](Self::standalone_containers) may
     /// have changed. Ends when the engine goes away.
     async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
@@ -414,6 +426,16 @@ pub struct StandaloneContainer {
     pub requested_name_servers: Option<Vec<String>>,
     /// The container's network connections, by engine network name.
     pub endpoints: BTreeMap<String, StandaloneEndpoint>,
+}
+
+/// A host port that the engine publishes for a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContainerPort {
+    pub binding: PortBinding,
+    /// The container's name.
+    pub container: String,
+    /// Whether the container belongs to a task of this cluster.
+    pub is_task: bool,
 }
 
 /// A standalone container's connection to one engine network.

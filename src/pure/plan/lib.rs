@@ -40,8 +40,9 @@ pub use explain::suggestions::Suggestion;
 pub use explain::volume_move::{check_failover, check_move};
 pub use nodes::filters::eligible_nodes;
 pub use protection::{ProtectionPlan, plan_protection};
+pub use reconcile::rollout::probation::MAX_PROBATION;
 pub use reconcile::wait::{Stage, Wait};
-pub use release::finish_release;
+pub use release::{ReleaseFault, fail_release, finish_release};
 pub use work_queue::{Plan, WorkQueue};
 
 use std::ops::ControlFlow::{self, Break, Continue};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::{FailureAction, Nanos, ServiceSpec, Timestamp};
+use swarmr_spec::{FailureAction, Nanos, ServiceId, ServiceSpec, TaskId, Timestamp};
 use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
 use swarmr_state::judge::convergence::{Convergence, Phase, blocking_service, held_service};
 use swarmr_state::objects::release_progress::{ActiveRelease, ReleaseFailure, ReleaseFailureKind};
@@ -38,6 +38,46 @@ pub fn finish_release(
             .success()
             .or_else(|| evaluation.failure())
             .or_else(|| evaluation.missed_deadline())?,
+    })
+}
+
+/// A failure that the nodes have found, and that the state does not show.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReleaseFault {
+    pub service: ServiceId,
+    /// The task whose log may explain it.
+    pub task: Option<TaskId>,
+    pub detail: String,
+}
+
+/// Returns the step that fails a release like a failed update of the service, or `None` if the release
+/// does not wait for that service.
+pub fn fail_release(
+    state: &State,
+    active: ActiveRelease<'_>,
+    now: Timestamp,
+    fault: ReleaseFault,
+) -> Option<ReleaseStep> {
+    let kind = ReleaseFailureKind::Update;
+    let now = now.max(state.clock());
+    let mut services = state.release_convergence(active, now);
+    let it = services
+        .iter_mut()
+        .find(|it| it.service.id == fault.service)?;
+    it.phase = Phase::Failed(kind);
+    it.task = fault.task.and_then(|id| state.task(id)).map(|task| &**task);
+    it.detail = fault.detail;
+    let failed = it.clone();
+    let evaluation = Evaluation {
+        state,
+        active,
+        services,
+        now,
+    };
+    Some(ReleaseStep::Finish {
+        stack: active.stack.to_owned(),
+        index: active.progress.index,
+        verdict: evaluation.failed(&failed, kind, failed.message(), false),
     })
 }
 

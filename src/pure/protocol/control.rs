@@ -12,6 +12,7 @@ use crate::examination::DriftReport;
 use crate::image::copies::StrandedImage;
 use crate::image::{HeldImage, NeededImages};
 use crate::logs::{LogFilter, RetainedLog};
+use crate::release::{ReleaseFacts, ReleaseQuery};
 use crate::upgrade::{ArtifactChunk, UpgradeReport, UpgradeStep};
 use crate::volume::{DeletionRequest, HeldVolume};
 
@@ -120,6 +121,8 @@ pub enum ControlRequest {
     StateDigest { index: u64 },
     /// From the leader to a manager: its state differs from the majority's.
     Diverged,
+    /// From the leader to any node: report a fact that the verdict on a release depends on.
+    InspectRelease(ReleaseQuery),
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -172,6 +175,7 @@ pub enum ControlResponse {
     Moves(Vec<ManagerAddr>),
     MemberId(Option<u64>),
     StateDigest(Option<u64>),
+    ReleaseFacts(ReleaseFacts),
 }
 
 /// The result of probing a node at its recorded address.

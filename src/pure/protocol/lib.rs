@@ -26,6 +26,7 @@ pub mod join;
 pub mod load;
 pub mod logs;
 pub mod reconnect;
+pub mod release;
 pub mod replica;
 pub mod session;
 pub mod status;

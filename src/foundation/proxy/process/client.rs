@@ -31,6 +31,8 @@ pub struct Status {
     pub problems: Vec<String>,
     /// Whether no process runs although one should, or a port of the routes is not bound.
     pub is_unbound: bool,
+    /// The ports that another program holds.
+    pub taken_ports: BTreeSet<u16>,
     /// The IDs of the services for which requests are held until they have a backend.
     pub waiting: BTreeSet<String>,
 }

@@ -17,6 +17,8 @@ pub(super) struct Ports {
     sockets: BTreeMap<SocketAddr, TcpListener>,
     problems: BTreeSet<String>,
     pub(super) lacks_route_port: bool,
+    /// The ports that another program had at the last attempt.
+    pub(super) taken: BTreeSet<u16>,
 }
 
 impl Ports {
@@ -47,6 +49,7 @@ impl Ports {
             match known.remove(&address).map_or_else(|| bind(address), Ok) {
                 Ok(socket) => drop(self.sockets.insert(address, socket)),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                    self.taken.insert(port);
                     self.lacks_route_port |= is_for_routes;
                     self.problems.insert(format!(
                         "port {port} is in use by another program: stop it (ss -ltnp names it), or \

@@ -232,6 +232,7 @@ impl Supervisor {
             draining: self.instances.iter().flat_map(Instance::draining).collect(),
             problems: self.problems(),
             is_unbound: !is_configured || self.ports.lacks_route_port,
+            taken_ports: self.ports.taken.clone(),
             waiting: self.instances.iter().flat_map(Instance::waiting).collect(),
         };
         for problem in next

@@ -1,5 +1,6 @@
 //! The [`Agent`] handle, through which the daemon delivers assignments and reads status.
 
+mod release;
 mod start;
 
 use std::collections::BTreeSet;
@@ -35,6 +36,7 @@ use crate::monitor;
 use crate::network::desired::{Paths, restrict_to_host};
 use crate::network::drift::DriftChecker;
 use crate::network::gossip_health::GossipHealth;
+use crate::network::proxy::ProxyDriver;
 use crate::network::standalone::Tracker;
 use crate::network_driver::Stats;
 use crate::node::engine::EngineState;
@@ -88,6 +90,7 @@ pub struct Agent {
     logs: Arc<RetainedLogs>,
     volumes: Arc<Volumes>,
     meter: Arc<Meter>,
+    proxy: Option<Arc<dyn ProxyDriver>>,
     sockets: Option<Arc<TaskSockets>>,
     work: Group,
     /// Stopped last, so that it persists the final state.

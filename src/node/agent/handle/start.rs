@@ -269,6 +269,7 @@ impl Agent {
             logs,
             volumes,
             meter,
+            proxy: config.proxy,
             sockets: config.sockets,
             work,
             store: store_group,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use swarmr_net::balance::HoldProblem;
 use swarmr_net::datapath::{DataPath, Problem};
 use swarmr_net::dataplane::RemoteError;
 use swarmr_net::error_chain;
@@ -126,6 +127,12 @@ fn classify_problems(problems: &[Problem]) -> Result<Vec<NetworkProblem>, Networ
             }),
             Problem::Plane(RemoteError::Tunnel(_)) => Ok(NetworkProblem {
                 concerns: Concern::Encrypted,
+                message: problem.explain(),
+            }),
+            Problem::Hold(
+                HoldProblem::Held { binding, .. } | HoldProblem::Bind { binding, .. },
+            ) => Ok(NetworkProblem {
+                concerns: Concern::Port(*binding),
                 message: problem.explain(),
             }),
             _ => Ok(NetworkProblem {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use swarmr_net::balance::PortBinding;
 use swarmr_spec::NetworkId;
 use swarmr_state::assignment::Stamp;
 use tokio::sync::Notify;
@@ -43,6 +44,8 @@ pub(crate) struct Progress {
     pub(crate) tracked: BTreeSet<NetworkId>,
     /// The addresses of local tasks whose network policies are not in force yet.
     pub(crate) unprotected: BTreeSet<Ipv4Addr>,
+    /// The published ports that could not be bound at the last attempt.
+    pub(crate) unbound_ports: BTreeSet<PortBinding>,
     /// The number of the newest scan of standalone containers that has been applied to the DNS
     /// resolver.
     pub(crate) scan: u64,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::balance::PortBinding;
 use swarmr_runtime::Runtime;
 use swarmr_spec::engine_network::bridge_name;
 use swarmr_spec::{ClusterId, NetworkId};
@@ -71,6 +72,7 @@ struct DataPathState {
     problems: BTreeMap<NetworkId, String>,
     /// Problems that are not specific to a network.
     general_problems: Vec<String>,
+    unbound_ports: BTreeSet<PortBinding>,
     /// Why the driver rejected the latest desired state.
     error: Option<String>,
     backoff: Backoff,
@@ -95,6 +97,7 @@ impl NetworkReconciler {
             in_force: BTreeSet::new(),
             problems: BTreeMap::new(),
             general_problems: Vec::new(),
+            unbound_ports: BTreeSet::new(),
             error: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
             reapply_at: None,
@@ -324,10 +327,16 @@ impl NetworkReconciler {
         data_path.error = None;
         data_path.problems.clear();
         data_path.general_problems.clear();
+        data_path.unbound_ports.clear();
         for problem in problems {
             // A missing bridge is not a problem while the engine is still creating it.
             let concerned: Vec<_> = match &problem.concerns {
                 Concern::Node => {
+                    data_path.general_problems.push(problem.message);
+                    continue;
+                }
+                Concern::Port(binding) => {
+                    data_path.unbound_ports.insert(*binding);
                     data_path.general_problems.push(problem.message);
                     continue;
                 }
@@ -390,6 +399,7 @@ impl NetworkReconciler {
                 refused: data_path.refused.keys().copied().collect(),
                 tracked: engine_networks.tracked(),
                 unprotected,
+                unbound_ports: data_path.unbound_ports.clone(),
                 scan: data_path.scan,
             };
             replace(progress, next)

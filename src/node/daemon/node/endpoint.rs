@@ -264,6 +264,9 @@ impl Node {
             (_, ControlRequest::Examine { mend }) => {
                 ControlResponse::Examined(Box::new(self.agent.examine(mend).await))
             }
+            (_, ControlRequest::InspectRelease(query)) => {
+                ControlResponse::ReleaseFacts(Box::pin(self.agent.release_facts(query)).await)
+            }
             (_, ControlRequest::Images) => {
                 respond(self.agent.images().await, ControlResponse::Images)
             }

@@ -11,6 +11,7 @@ use swarmr_state::{ClusterVersion, State};
 
 use super::Node;
 use crate::peers::loads::UsageClient;
+use crate::peers::releases::AgentInspector;
 use crate::storage::keyring;
 
 impl Node {
@@ -84,6 +85,7 @@ impl Node {
         };
         let config = ManagerConfig {
             loads: Arc::new(loads),
+            inspector: Arc::new(AgentInspector(self.agent.clone())),
             node: self.id,
             raft_id,
             dir: self.disk.raft(),

@@ -5,4 +5,5 @@ pub(crate) mod engines;
 pub(crate) mod gossip;
 pub(crate) mod loads;
 pub(crate) mod paths;
+pub(crate) mod releases;
 pub(crate) mod unused;

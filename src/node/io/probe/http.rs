@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue, LOCATION, USER_AGENT};
 use hyper::http::response::Parts;
-use hyper::{Request, Uri};
+use hyper::{Request, StatusCode, Uri};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::http1;
@@ -23,14 +23,27 @@ pub struct Location {
     pub path: String,
 }
 
-/// Requests `location` over a connection that `connect` opens to the given port. Follows redirects
-/// to the same host. A redirect to another host passes the check. An empty `Accept` or `User-Agent`
-/// among the `headers` removes that header.
+/// Judges the result of [`status`]. A redirect to another host passes the check.
 pub async fn check<Connecting: Future<Output = Result<Pipe, String>>>(
-    mut location: Location,
+    location: Location,
     headers: &BTreeMap<String, String>,
     connect: impl Fn(u16) -> Connecting,
 ) -> Result<(), String> {
+    let status = status(location, headers, connect).await?;
+    if (200..400).contains(&status.as_u16()) {
+        Ok(())
+    } else {
+        Err(format!("HTTP status {status}"))
+    }
+}
+
+/// Requests `location` over a connection that `connect` opens to the given port. Follows redirects
+/// to the same host. An empty `Accept` or `User-Agent` among the `headers` removes that header.
+pub async fn status<Connecting: Future<Output = Result<Pipe, String>>>(
+    mut location: Location,
+    headers: &BTreeMap<String, String>,
+    connect: impl Fn(u16) -> Connecting,
+) -> Result<StatusCode, String> {
     if !location.path.starts_with('/') {
         location.path.insert(0, '/');
     }
@@ -38,14 +51,11 @@ pub async fn check<Connecting: Future<Output = Result<Pipe, String>>>(
         let stream = connect(location.address.port()).await?;
         let response = get(stream, &location, headers).await;
         let response = response.map_err(|error| error.to_string())?;
-        if !(200..400).contains(&response.status.as_u16()) {
-            return Err(format!("HTTP status {}", response.status));
-        }
         let target = response.headers.get(LOCATION);
         let target = target.filter(|_| response.status.is_redirection());
         match target.and_then(|target| location.redirected(target.to_str().ok()?)) {
             Some(next) => location = next,
-            None => return Ok(()),
+            None => return Ok(response.status),
         }
     }
     Err(format!("more than {REDIRECTS_MAX} redirects"))

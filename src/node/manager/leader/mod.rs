@@ -67,6 +67,7 @@ use crate::store::{LocalProposeError, Store};
 pub(crate) use self::failures::Failures;
 pub(crate) use self::level::reach_live_level;
 pub(crate) use self::liveness::Liveness;
+pub use self::releases::ReleaseInspector;
 pub(crate) use self::sessions::{Outbox, SessionId};
 
 /// Capacity of the session event queue: enough for a burst from every node of a large cluster.
@@ -158,6 +159,7 @@ pub(crate) fn lead(
     store: Store,
     term: u64,
     loads: Arc<LoadReader>,
+    inspector: Arc<dyn ReleaseInspector>,
     liveness: Liveness,
     tracker: &TaskTracker,
     term_ended: CancellationToken,
@@ -171,7 +173,7 @@ pub(crate) fn lead(
         TransferReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
     let protection =
         ProtectionReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
-    let release_planner = releases::run(store.clone(), failures.clone());
+    let release_planner = releases::run(store.clone(), inspector, failures.clone());
     let protection_planner = protection::plan(store.clone(), failures.clone());
     tracker.spawn_critical(members::run(
         store.clone(),

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use swarmr_io::clock::{Clock as _, SystemClock};
+use swarmr_protocol::release::RouteRequest;
 use swarmr_protocol::volume::VolumeUser;
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
@@ -30,9 +31,9 @@ use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, HealthCommand, NetworkProbe};
 use crate::traffic::TrafficWatch;
 use crate::{
-    ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
-    LABEL_CLUSTER, ListedContainer, ListenedPorts, LogEntry, LogStream, PullPolicy, Runtime,
-    RuntimeError, RuntimeEvent, SANDBOX_IMAGE, VolumeUsers, WritableMount,
+    ContainerPort, ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind,
+    ExitRecord, LABEL_CLUSTER, ListedContainer, ListenedPorts, LogEntry, LogStream, PullPolicy,
+    Runtime, RuntimeError, RuntimeEvent, SANDBOX_IMAGE, VolumeUsers, WritableMount,
 };
 
 /// Interval at which the volumes directory is polled for created or removed volumes.
@@ -407,6 +408,28 @@ impl Runtime for FakeRuntime {
     /// Fake containers have no interfaces, so there is nothing to create.
     async fn ensure_local_network(&self, _network: &LocalNetwork) -> Result<(), RuntimeError> {
         Ok(())
+    }
+
+    async fn published_ports(
+        &self,
+        _cluster: ClusterId,
+    ) -> Result<Vec<ContainerPort>, RuntimeError> {
+        self.wait_until_available().await?;
+        Ok(self.outside_ports())
+    }
+
+    async fn response_status(
+        &self,
+        container: &ContainerStatus,
+        _request: &RouteRequest,
+    ) -> Result<u16, String> {
+        let state = lock(&self.inner.state);
+        let found = state.find(&container.id.to_string());
+        let found = found
+            .filter(|it| it.responds())
+            .ok_or("connection refused")?;
+        let status = found.number_after("answers-");
+        Ok(status.and_then(|it| u16::try_from(it).ok()).unwrap_or(200))
     }
 
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {

@@ -22,6 +22,7 @@
 //! | `unready-from-A`, `unready-until-B`, `unready-from-A-until-B` | does so only from A or until B seconds after its start |
 //! | `closed` | listens on no port |
 //! | `listens-after-SECONDS` | listens only that long after its start |
+//! | `answers-STATUS` | answers the requests for its routes with that status, instead of 200 |
 //! | `pulls-for-SECONDS` | uses an image whose pull takes that long |
 //! | `missing` | uses an image that no registry has |
 //! | `only-on-HOST` | uses an image that is `missing` on other hosts |
@@ -49,9 +50,11 @@
 //!
 //! A test can make the engine of another process fail, by creating a file next to the engine's own
 //! with the extension `down` or `hung`. Its containers keep running meanwhile, unless there is also a
-//! file with the extension `crashed`.
+//! file with the extension `crashed`. A file with the extension `ports` adds containers that are not
+//! tasks, with a name and a published TCP port on each line.
 
 mod calls;
+mod outside;
 mod probes;
 mod state;
 mod traffic;
@@ -210,6 +213,16 @@ impl FakeRuntime {
     /// Makes all containers of a task exit with `code`.
     pub fn exit(&self, task: TaskId, code: i64) {
         self.set_phase(task, exited(code), EventKind::Exited);
+    }
+
+    /// Like [`Self::exit`], but without an event, as on an engine that is behind with them.
+    pub fn exit_unnoticed(&self, task: TaskId, code: i64) {
+        self.change(|state| {
+            let containers = state.containers.values_mut();
+            for container in containers.filter(|it| it.task() == Some(task)) {
+                container.phase = exited(code);
+            }
+        });
     }
 
     /// Sets the health status of a task's container.

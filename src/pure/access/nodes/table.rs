@@ -106,6 +106,7 @@ table! {
         MemberId         Member    Own
         StateDigest      Manager   Any
         Diverged         Manager   Any
+        InspectRelease   Manager   Any
     }
     SESSION {
         Hello            Member    Own
@@ -226,6 +227,7 @@ impl From<&ControlRequest> for Request {
             ControlRequest::MemberId => Self::MemberId,
             ControlRequest::StateDigest { .. } => Self::StateDigest,
             ControlRequest::Diverged => Self::Diverged,
+            ControlRequest::InspectRelease(_) => Self::InspectRelease,
             ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
             ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
             ControlRequest::Upgrade(_) => Self::Upgrade,
@@ -341,6 +343,7 @@ mod tests {
                 Moved,
                 StateDigest,
                 Diverged,
+                InspectRelease,
                 Examine,
                 Images,
                 RemoveImage,

@@ -11,6 +11,7 @@ use crate::fields::Fields;
 enum Rules {
     Auto,
     IgnorePorts,
+    IgnoreErrors,
     Swarm,
 }
 
@@ -26,7 +27,8 @@ pub(super) fn of_services(
         let chosen = rules(service).unwrap_or(default);
         if chosen != Rules::Swarm {
             let readiness = Readiness {
-                waits_for_port: chosen == Rules::Auto,
+                waits_for_port: chosen != Rules::IgnorePorts,
+                checks_responses: chosen != Rules::IgnoreErrors,
                 expose: exposed_ports(service),
                 ..Readiness::default()
             };
@@ -40,6 +42,7 @@ fn rules(fields: &mut Fields<'_>) -> Option<Rules> {
     let words = [
         ("auto", Rules::Auto),
         ("ignore-ports", Rules::IgnorePorts),
+        ("ignore-errors", Rules::IgnoreErrors),
         ("swarm", Rules::Swarm),
     ];
     let mut own = fields.split_off("x-swarmr", &["readiness"]);

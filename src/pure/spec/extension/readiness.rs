@@ -21,6 +21,10 @@ pub struct Readiness {
     // Never skipped, because a deployment takes an empty object for an absent one.
     #[serde(deserialize_with = "nullable")]
     pub waits_for_port: bool,
+    /// Whether a release fails if the routes of a service without a health check answer with 5xx where
+    /// they did not before.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub checks_responses: bool,
     /// The TCP ports on which it serves other containers, as in Compose's `expose`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub expose: Vec<u16>,
@@ -38,6 +42,22 @@ impl ServiceSpec {
     /// Returns `None` for a service that follows Swarm's rules.
     pub fn readiness(&self) -> Option<&Readiness> {
         self.swarmr.as_ref()?.readiness.as_deref()
+    }
+
+    /// Returns whether a release compares the responses of the service's routes with the earlier ones.
+    pub fn checks_responses(&self) -> bool {
+        let has_check = || {
+            let main = self.main_container();
+            let test = main
+                .spec
+                .healthcheck
+                .as_ref()
+                .and_then(|it| it.test.first());
+            test.is_some_and(|kind| kind != "NONE")
+                || main.options.readiness_probe.is_some()
+                || main.options.startup_probe.is_some()
+        };
+        self.readiness().is_some_and(|it| it.checks_responses) && self.has_routes() && !has_check()
     }
 
     /// Returns the TCP ports that the service declares with `expose`.

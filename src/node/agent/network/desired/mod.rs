@@ -271,7 +271,7 @@ pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
         .expect("both subnet types allow prefixes up to 32")
 }
 
-const fn net_protocol(protocol: Protocol) -> NetProtocol {
+pub(crate) const fn net_protocol(protocol: Protocol) -> NetProtocol {
     match protocol {
         Protocol::Tcp => NetProtocol::Tcp,
         Protocol::Udp => NetProtocol::Udp,

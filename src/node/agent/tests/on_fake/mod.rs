@@ -8,6 +8,7 @@ mod idle_tasks;
 mod init_containers;
 mod pods;
 mod readiness;
+mod releases;
 mod restarts;
 mod routes;
 mod volumes;

@@ -9,7 +9,7 @@ use swarmr_state::objects::task::TaskState;
 use crate::reconcile::reconciler::ServiceReconciler;
 
 /// A monitor time of minutes is meant to catch late failures, not to slow the update down.
-const MAX_PROBATION: Nanos = Nanos::from_secs(60);
+pub const MAX_PROBATION: Nanos = Nanos::from_secs(60);
 /// How much later than its start the exit of a task may be reported.
 const REPORT_LATENCY: Nanos = Nanos::from_secs(1);
 

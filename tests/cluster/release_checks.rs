@@ -1,0 +1,99 @@
+//! What the leader confirms with the nodes before a release succeeds: responses and ports.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+use serde_json::{Value, json};
+use testhosts::{LocalNode, Output};
+
+use super::helpers::{cluster, image, running, text};
+use super::project_commands::in_project;
+
+fn deploy(node: &LocalNode, folder: &Path, mut web: Value, monitor: &str) -> Result<Output> {
+    web["deploy"] = json!({
+        "update_config": {"monitor": monitor},
+        "rollback_config": {"monitor": "100ms"},
+    });
+    let file = json!({"name": "shop", "services": {"web": web}, "volumes": {"rows": {}}});
+    fs::write(folder.join("compose.yaml"), file.to_string())?;
+    in_project(node, folder, "deploy --resolve-image never")
+}
+
+fn routed(image: &str) -> Value {
+    json!({"image": image, "x-swarmr": {"routes": ["shop.test=80,tls=off"]}})
+}
+
+/// Returns the ID and the image of each running task.
+fn tasks(node: &LocalNode) -> Result<Vec<(String, String)>> {
+    let running = running(&node.api(), "shop_web")?;
+    let described = running.iter().map(|task| (text(task, "/ID"), image(task)));
+    Ok(described.collect())
+}
+
+#[test]
+fn a_release_that_answers_with_errors_fails_while_the_old_task_serves() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    deploy(node, folder.path(), routed("web:1"), "100ms")?.ok()?;
+    let before = tasks(node)?;
+    let failed = deploy(node, folder.path(), routed("answers-500:1"), "5s")?;
+    assert!(
+        failed.code == Some(8) && failed.stderr.contains("shop.test answers with status 500"),
+        "{failed}"
+    );
+    assert_eq!(tasks(node)?, before);
+
+    let mut maintenance = routed("answers-503:1");
+    maintenance["x-swarmr"]["readiness"] = json!("ignore-errors");
+    deploy(node, folder.path(), maintenance, "100ms")?.ok()?;
+    // The predecessor did no better.
+    deploy(node, folder.path(), routed("answers-500:2"), "100ms")?.ok()?;
+    Ok(())
+}
+
+#[test]
+fn a_server_that_stops_first_is_compared_with_its_predecessor() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let deploy_image = |image: &str| {
+        let mut web = routed(image);
+        web["volumes"] = json!(["rows:/rows"]);
+        deploy(node, folder.path(), web, "100ms")
+    };
+    // A first deployment has no predecessor.
+    deploy_image("answers-500:1")?.ok()?;
+    deploy_image("answers-404:1")?.ok()?;
+    let failed = deploy_image("answers-500:2")?;
+    assert_eq!(failed.code, Some(8), "{failed}");
+    let images = Vec::from_iter(tasks(node)?.into_iter().map(|(_, image)| image));
+    assert_eq!(images, ["answers-404:1"]);
+    Ok(())
+}
+
+#[test]
+fn a_port_that_another_container_publishes_on_any_node_fails_the_release() -> Result<()> {
+    let local = cluster(1, 2)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let outside = local[1].state_dir().join("fake-engine.ports");
+    fs::write(outside, "shop-web-1 8080\ncaddy 80\n")?;
+    let publishing = |port: &str| json!({"image": "web:1", "ports": [port]});
+    deploy(node, folder.path(), publishing("8081:80"), "100ms")?.ok()?;
+    for (web, problem) in [
+        (
+            publishing("8080:80"),
+            "port 8080/tcp is in use by container shop-web-1 on node",
+        ),
+        (routed("web:1"), "port 80/tcp is in use by container caddy"),
+    ] {
+        let failed = deploy(node, folder.path(), web, "100ms")?;
+        assert!(
+            failed.code == Some(8) && failed.stderr.contains(problem),
+            "{failed}"
+        );
+    }
+    Ok(())
+}
