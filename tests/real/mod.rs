@@ -36,6 +36,7 @@ mod packages;
 mod page;
 mod postgres;
 mod registry;
+mod release_ports;
 mod releases;
 mod restarts;
 mod routes;

@@ -45,12 +45,7 @@ fn defaults_to_job(spec: &ServiceSpec) -> bool {
         && never_restarts(spec)
         && !spec.mode.is_job()
         && !spec.has_clients()
-        && !has_health_check(spec)
-}
-
-pub(super) fn has_health_check(spec: &ServiceSpec) -> bool {
-    let check = spec.task_template.container_spec.healthcheck.as_ref();
-    check.is_some_and(|it| it.test.first().is_some_and(|kind| kind != "NONE"))
+        && !spec.has_health_check()
 }
 
 /// Returns whether a job only generates files for others, as `collectstatic` does. It has no dependency,

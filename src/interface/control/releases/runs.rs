@@ -21,7 +21,6 @@ use swarmr_state::objects::release_progress::Baseline;
 use swarmr_state::{Op, Service};
 
 use super::Planner;
-use super::kinds::has_health_check;
 use super::services::update;
 
 /// What a release does with one service, apart from writing its spec.
@@ -193,8 +192,10 @@ impl Planner<'_> {
     pub(super) fn note_readiness(&mut self, servers: &[&ServiceSpec]) {
         let mut by_condition = BTreeMap::<String, Vec<&str>>::new();
         for spec in servers.iter().filter(|spec| spec.readiness().is_some()) {
-            let condition = if has_health_check(spec) {
+            let condition = if spec.has_health_check() {
                 "are healthy and "
+            } else if spec.checks_responses() {
+                "answer without 5xx where they did before, and "
             } else if spec.has_routes() || !spec.awaited_ports().is_empty() {
                 "listen on their port and "
             } else {

@@ -44,20 +44,20 @@ impl ServiceSpec {
         self.swarmr.as_ref()?.readiness.as_deref()
     }
 
+    /// Returns whether the spec gives the main container a health check. Its image may have one too.
+    pub fn has_health_check(&self) -> bool {
+        let check = self.task_template.container_spec.healthcheck.as_ref();
+        check.is_some_and(|it| it.test.first().is_some_and(|kind| kind != "NONE"))
+    }
+
     /// Returns whether a release compares the responses of the service's routes with the earlier ones.
     pub fn checks_responses(&self) -> bool {
-        let has_check = || {
-            let main = self.main_container();
-            let test = main
-                .spec
-                .healthcheck
-                .as_ref()
-                .and_then(|it| it.test.first());
-            test.is_some_and(|kind| kind != "NONE")
-                || main.options.readiness_probe.is_some()
-                || main.options.startup_probe.is_some()
-        };
-        self.readiness().is_some_and(|it| it.checks_responses) && self.has_routes() && !has_check()
+        let options = self.main_container().options;
+        self.readiness().is_some_and(|it| it.checks_responses)
+            && self.has_routes()
+            && !self.has_health_check()
+            && options.readiness_probe.is_none()
+            && options.startup_probe.is_none()
     }
 
     /// Returns the TCP ports that the service declares with `expose`.

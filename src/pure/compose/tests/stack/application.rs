@@ -563,3 +563,23 @@ fn servers_wait_for_their_exposed_ports_unless_the_file_says_otherwise() {
     let many = awaited("expose: [30000-40000, 21]").unwrap();
     assert_eq!((many[0], many.len()), (21, 256));
 }
+
+#[test]
+fn the_responses_of_a_routed_server_count_unless_it_has_a_check() {
+    for (keys, expected) in [
+        ("x-swarmr: {routes: [a.test=80]}", true),
+        ("deploy: {labels: {swarmr.route: a.test=80}}", true),
+        (
+            "x-swarmr: {routes: [a.test=80], readiness: ignore-errors}",
+            false,
+        ),
+        (
+            "x-swarmr: {routes: [a.test=80]}, healthcheck: {test: check}",
+            false,
+        ),
+        ("ports: ['81:80']", false),
+    ] {
+        let specs = deploying(&format!("web: {{image: a, {keys}}}"), "", Vec::new());
+        assert_eq!(specs[0].checks_responses(), expected, "{keys}");
+    }
+}

@@ -122,7 +122,6 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     let deployed = Box::pin(deploy::release(context, &flags, stack, kept)).await;
     risks.warn().await;
     deployed?;
-    risks.warn_of_unchecked_routes();
     if !flags.quiet && !flags.dry_run {
         report::print_ports(context, &name).await;
     }

@@ -11,7 +11,6 @@ use serde::de::IgnoredAny;
 use swarmr_client::api;
 use swarmr_client::deploy::{label_of, stack_services};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::container::Healthcheck;
 use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::service::Protocol;
 
@@ -31,7 +30,6 @@ struct Container {
 #[serde(rename_all = "PascalCase", default)]
 struct ContainerConfig {
     volumes: Option<BTreeMap<String, IgnoredAny>>,
-    healthcheck: Option<Healthcheck>,
 }
 
 pub(super) struct Risks<'a> {
@@ -39,8 +37,6 @@ pub(super) struct Risks<'a> {
     stack: &'a str,
     services: &'a [ServiceSpec],
     shown: BTreeSet<String>,
-    /// The services whose containers have a health check.
-    checked: BTreeSet<&'a str>,
 }
 
 impl<'a> Risks<'a> {
@@ -54,19 +50,14 @@ impl<'a> Risks<'a> {
             stack,
             services,
             shown: BTreeSet::new(),
-            checked: BTreeSet::new(),
         }
     }
 
     /// Warns once about each volume that is deleted with its task.
     pub(super) async fn warn(&mut self) {
-        self.checked.clear();
         let configs = inspect(self.context, self.stack, self.services).await;
         for (spec, config) in self.services.iter().zip(configs) {
             let config = config.unwrap_or_default();
-            if config.healthcheck.as_ref().is_some_and(is_enabled) {
-                self.checked.insert(&spec.name);
-            }
             for path in config
                 .volumes
                 .unwrap_or_default()
@@ -81,29 +72,6 @@ impl<'a> Risks<'a> {
                 if self.shown.insert(warning.clone()) {
                     self.context.say(&warning);
                 }
-            }
-        }
-    }
-
-    pub(super) fn warn_of_unchecked_routes(&self) {
-        for spec in self.services {
-            let is_checked = self.checked.contains(spec.name.as_str())
-                || spec.containers().any(|container| {
-                    container.options.readiness_probe.is_some()
-                        || container.options.startup_probe.is_some()
-                        || container.spec.healthcheck.is_some()
-                });
-            if !is_checked
-                && spec
-                    .routes()
-                    .iter()
-                    .any(|route| route.redirect_to.is_none())
-            {
-                self.context.say(&format!(
-                    "warning: service {} has a route but no health check, so a release that answers only with \
-                     errors would go live: add \"healthcheck\"",
-                    spec.name
-                ));
             }
         }
     }
@@ -151,10 +119,6 @@ async fn inspect(
         requests.push(inspect(spec));
     }
     join_all(requests).await
-}
-
-fn is_enabled(check: &Healthcheck) -> bool {
-    check.test.first().is_some_and(|kind| kind != "NONE")
 }
 
 /// Returns whether the spec keeps the data of an image's `VOLUME`, or declares it disposable.
