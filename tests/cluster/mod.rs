@@ -39,6 +39,7 @@ mod peer_client;
 mod peer_permissions;
 mod project_commands;
 mod project_files;
+mod project_mounts;
 mod quorum;
 pub(crate) mod random;
 mod readiness;

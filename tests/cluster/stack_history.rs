@@ -165,20 +165,28 @@ fn deployments_remove_the_generations_that_nothing_can_return_to() -> Result<()>
 }
 
 #[test]
-fn deployments_remove_the_configs_of_files_that_are_no_longer_shipped() -> Result<()> {
+fn deployments_remove_the_secrets_of_files_that_are_no_longer_shipped() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let folder = tempfile::tempdir()?;
     fs::write(folder.path().join("content"), "value")?;
-    let shipped = (2..=14).map(|build| format!("app.{build}.js-0123abcd"));
-    for name in std::iter::once("declared".to_owned()).chain(shipped) {
+    let shipped = (2..=14).map(|build| {
+        (
+            format!("app.{build}.js"),
+            json!({"io.swarmr.shipped": "true"}),
+        )
+    });
+    for (name, labels) in
+        std::iter::once(("declared-0123abcd".to_owned(), json!({}))).chain(shipped)
+    {
         let mut web = quick("web:1");
-        web["configs"] = json!([name]);
-        let file = json!({"services": {"web": web}, "configs": {name: {"file": "content"}}});
+        web["secrets"] = json!([name]);
+        let secrets = json!({name: {"file": "content", "labels": labels}});
+        let file = json!({"services": {"web": web}, "secrets": secrets});
         deploy(node, folder.path(), &file, &[])?.ok()?;
     }
-    assert_eq!(run(node, "config ls -q").lines().count(), 12);
-    run(node, "config inspect shop_declared");
+    assert_eq!(run(node, "secret ls -q").lines().count(), 12);
+    run(node, "secret inspect shop_declared-0123abcd");
     run(node, "stack rollback --to 5 shop");
     Ok(())
 }

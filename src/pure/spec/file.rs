@@ -14,6 +14,9 @@ use crate::{ConfigId, ContainerSpec, SecretId};
 /// Docker's default file mode: world-readable.
 pub(crate) const MODE: u32 = 0o444;
 
+/// The label of the secrets and configs that hold the files which a project mounts.
+pub const SHIPPED_LABEL: &str = "io.swarmr.shipped";
+
 /// One version of a secret or config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FileId {

@@ -99,7 +99,7 @@ impl Planner<'_> {
 
     /// Returns whether an unused generation may go without `--prune`. A rotated secret may be in no file,
     /// while the data in a backup or a deleted volume still needs it.
-    fn is_disposable<S: FileObject>(&self, file: &File<S>) -> bool {
+    pub(super) fn is_disposable<S: FileObject>(&self, file: &File<S>) -> bool {
         let is_rotated = S::FILE_KIND == FileKind::Secret && file.number > 1;
         self.has_label(file.spec.labels()) && !is_rotated
     }

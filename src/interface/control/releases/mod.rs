@@ -163,7 +163,8 @@ impl<'a> Planner<'a> {
             route.rename_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
         }
         self.plan_specs(&mut specs, &desired.logins)?;
-        self.retire_shipped_configs(&configs);
+        self.retire_shipped_files::<SecretSpec>(&secrets);
+        self.retire_shipped_files::<ConfigSpec>(&configs);
         if self.options.prune {
             self.prune_specs(&specs, "");
             self.prune_files(&specs, &secrets, &configs);

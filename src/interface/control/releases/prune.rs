@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::release::ReleaseSpecs;
 use swarmr_api_types::release_plan::PlannedAction;
+use swarmr_compose::StackFile;
 use swarmr_compose::references::{FileRef, files_of};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::file::FileId;
+use swarmr_spec::file::{FileId, SHIPPED_LABEL};
 use swarmr_spec::image::repository;
 use swarmr_state::objects::release_progress::{StackObject, cannot_overlap};
 use swarmr_state::{Op, Service};
 
 use super::Planner;
+use crate::files::FileObject;
 use crate::request::RequestError;
 
 /// Returns the volume or path that both services write to in the same way, as after a rename.
@@ -233,25 +235,26 @@ impl Planner<'_> {
         }
     }
 
-    /// Treats the configs of files that are no longer shipped as old generations. Bundlers put a hash into
+    /// Treats the objects of files that are no longer shipped as old generations. Bundlers put a hash into
     /// a file's name, so each build would leave some behind.
-    pub(super) fn retire_shipped_configs(&mut self, configs: &BTreeMap<String, FileRef>) {
+    pub(super) fn retire_shipped_files<S: FileObject>(
+        &mut self,
+        entries: &BTreeMap<String, FileRef>,
+    ) {
         // A deployment without changes must not become a release.
-        if !self
-            .effects
-            .iter()
-            .any(|op| matches!(op, Op::CreateConfig { .. }))
-        {
+        let creates = |op: &Op| matches!(op, Op::CreateSecret { .. } | Op::CreateConfig { .. });
+        if !self.effects.iter().any(creates) {
             return;
         }
-        let state = self.state;
-        for config in state.configs() {
-            let name = &config.spec.name;
-            if self.has_label(&config.spec.labels)
-                && shipped_entry(name).is_some_and(|entry| !configs.contains_key(entry))
+        for file in S::newest(self.state) {
+            let name = file.spec.name();
+            let is_entry = |entry: &String| StackFile::generation(name, entry).is_some();
+            if file.spec.labels().contains_key(SHIPPED_LABEL)
+                && self.is_disposable(&file)
+                && !entries.keys().any(is_entry)
             {
-                let id = FileId::Config(config.id);
-                self.old_generations.insert(id, name.clone());
+                let id: FileId = file.id.into();
+                self.old_generations.insert(id, name.to_owned());
                 self.evictable.insert(id);
             }
         }
@@ -297,14 +300,4 @@ impl Planner<'_> {
             self.removals.push(object);
         }
     }
-}
-
-/// Returns a name without its generation, if it ends with a hash like that of a shipped file's path.
-fn shipped_entry(name: &str) -> Option<&str> {
-    let entry = match name.rsplit_once('.') {
-        Some((stem, number)) if number.parse::<u64>().is_ok() => stem,
-        _ => name,
-    };
-    let (_, hash) = entry.rsplit_once('-')?;
-    (hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(entry)
 }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use swarmr_api_types::format::{familiar_image, natural};
 use swarmr_api_types::release;
 use swarmr_api_types::service::status;
-use swarmr_spec::file::FileKind;
+use swarmr_spec::file::{FileKind, SHIPPED_LABEL};
 use swarmr_state::Service;
 
 use super::files::files_of;
@@ -158,6 +158,7 @@ fn secrets(ctx: &ViewContext, members: &[&Service]) -> Option<Markup> {
     let secrets: Vec<_> = names
         .iter()
         .filter_map(|name| ctx.state.find_secret(name).ok())
+        .filter(|secret| !secret.spec.labels.contains_key(SHIPPED_LABEL))
         .collect();
     short_list(&secrets, |secret| {
         let name = secret.spec.name.as_str();

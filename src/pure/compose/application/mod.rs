@@ -21,7 +21,7 @@ use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 
 pub use self::access::is_credential_name;
 pub use self::environment::Environment;
-pub use self::mounts::{LocalFile, LocalPath};
+pub use self::mounts::{DataDirectory, LocalFile, LocalPath};
 use crate::convert::{self, Stack};
 use crate::fields::boolean;
 use crate::file_set::Files;
@@ -42,6 +42,10 @@ pub struct Application {
     /// The stack's present services.
     pub deployed: Vec<ServiceSpec>,
     pub environment: Option<Environment>,
+    /// The names of the cluster's volumes. A data directory whose volume is among them is not refused.
+    pub existing_volumes: BTreeSet<String>,
+    /// The argument of [`Stack::qualify`]. It may be empty.
+    pub namespace: String,
 }
 
 impl Application {
@@ -88,13 +92,13 @@ impl Application {
             let written = project.tree.clone();
             self.keep_deployed_secrets(&mut project.tree, request, findings);
             self.replace_local_mounts(&mut project.tree, &sources, request, findings);
-            self.check_replaced_volumes(&project.tree, request, findings);
             if let Some(environment) = &self.environment {
                 // Production's variables and files may be missing here.
                 let ignored = Findings::default();
                 let (mut production, sources) =
                     load::load_with_sources(&environment.production, file_set, &ignored);
                 self.replace_local_mounts(&mut production.tree, &sources, request, &ignored);
+                self.share_shipped_files(&mut production.tree, environment, request);
                 let separation = environment::Separation {
                     environment,
                     request,
@@ -107,6 +111,7 @@ impl Application {
             ports::bind_databases_to_loopback(&mut project.tree, findings);
             unsupported::refuse(&project.tree, findings);
             env_files::require_present(&mut project.tree, file_set);
+            self.declare_host_directories(&mut project.tree, &sources, request);
             self.pin_shared_volumes(&mut project.tree, request, findings);
             self.set_life_cycle(&mut project.tree, request);
             readiness::enable(&mut project.tree);
@@ -122,6 +127,7 @@ impl Application {
             }
             let stack = convert::convert(&request.name, project, file_set, findings);
             ports::check_protected_routes(&stack, &written, findings);
+            self.check_replaced_mounts(&stack, &written, findings);
             (stack, source)
         })
     }

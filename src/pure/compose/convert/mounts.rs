@@ -218,7 +218,11 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         Some(true) => mount.set_bare_engine(),
         _ => {}
     }
-    let settings = settings.or(defined.map(|it| it.settings.clone()).unwrap_or_default());
+    let mut settings = settings.or(defined.map(|it| it.settings.clone()).unwrap_or_default());
+    // Only `swarmr deploy` binds a service to a host's directory, and it takes the key itself.
+    if kind == "bind" && settings.pin == Some(false) {
+        settings.pin = None;
+    }
     for key in settings.keys().filter(|_| kind != "volume") {
         fields.error(format!(
             "x-swarmr.{key} applies only to mounts of type volume, not {kind}"

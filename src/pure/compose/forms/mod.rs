@@ -19,7 +19,7 @@ pub(crate) use build::add_default_contexts;
 pub use build::is_remote_context;
 pub(crate) use lists::one_to_list;
 pub use paths::Folder;
-pub(crate) use volumes::relative_mounts;
+pub(crate) use volumes::{long_mounts, relative_mounts};
 
 /// Keys whose short syntax cannot be parsed before interpolation.
 const PARSED: [&str; 11] = [

@@ -29,8 +29,8 @@ pub(super) fn normalize(node: &mut Node, at: &str, folder: &Folder, findings: &F
     });
 }
 
-/// Returns the relative sources of the bind mounts in a file that is not normalized yet.
-pub(crate) fn relative_mounts(file: &Node) -> impl Iterator<Item = &str> {
+/// Returns the mounts of all services in a file that is not normalized yet.
+fn written_mounts(file: &Node) -> impl Iterator<Item = &Node> {
     let services = file
         .get("services")
         .and_then(Node::as_map)
@@ -40,7 +40,19 @@ pub(crate) fn relative_mounts(file: &Node) -> impl Iterator<Item = &str> {
         Value::List(mounts) => Some(mounts),
         _ => None,
     });
-    lists.flatten().filter_map(|mount| match mount.as_text() {
+    lists.flatten()
+}
+
+/// Returns the sources of the bind mounts that have the long syntax.
+pub(crate) fn long_mounts(file: &Node) -> impl Iterator<Item = &str> {
+    written_mounts(file)
+        .filter(|mount| mount.get("type").and_then(Node::as_text) == Some("bind"))
+        .filter_map(|mount| mount.get("source")?.as_text())
+}
+
+/// Returns the relative sources of the bind mounts.
+pub(crate) fn relative_mounts(file: &Node) -> impl Iterator<Item = &str> {
+    written_mounts(file).filter_map(|mount| match mount.as_text() {
         Some(text) => text
             .split(':')
             .next()

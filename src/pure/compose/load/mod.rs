@@ -65,6 +65,8 @@ pub(crate) struct Sources {
     pub env_names: BTreeSet<String>,
     /// The sources of the bind mounts that are written as relative paths, made absolute.
     pub relative_mounts: BTreeSet<String>,
+    /// Likewise those in the long syntax, which Compose does not create.
+    pub long_mounts: BTreeSet<String>,
 }
 
 struct Loader<'a> {
@@ -267,6 +269,8 @@ impl<'a> Loader<'a> {
         }
         let relative = forms::relative_mounts(&tree).map(|path| context.folder.absolute(path));
         self.sources.borrow_mut().relative_mounts.extend(relative);
+        let long = forms::long_mounts(&tree).map(|path| context.folder.absolute(path));
+        self.sources.borrow_mut().long_mounts.extend(long);
         forms::normalize(
             &mut tree,
             &context.folder,

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{DeployMode, Plan, RollbackError, stack_services};
+use swarmr_client::api;
+use swarmr_client::deploy::{DeployMode, Plan, RollbackError, label_of, stack_services};
 use swarmr_compose::application::is_credential_name;
 use swarmr_compose::{StackFile, stack_name};
-use swarmr_spec::file::FileKind;
+use swarmr_spec::file::{FileKind, SHIPPED_LABEL};
 use swarmr_spec::{Nanos, ServiceSpec, parse};
 
 use super::release::ReleaseCommand;
@@ -125,6 +126,15 @@ async fn older_secrets(
     older.retain(|name| {
         !current.contains(name) && current.iter().any(|other| base(other) == base(name))
     });
+    if !older.is_empty() {
+        // A shipped file belongs to the code of its release.
+        let request = api::secrets::list().filters(&[label_of(stack)]);
+        for secret in context.call(request).await? {
+            if secret.spec.labels.contains_key(SHIPPED_LABEL) {
+                older.retain(|name| base(name) != base(&secret.spec.name));
+            }
+        }
+    }
     for spec in target.specs.iter().flat_map(|specs| &specs.services) {
         if let Some(service) = services.iter().find(|it| it.spec.name == spec.name) {
             let current = credentials(&service.spec);

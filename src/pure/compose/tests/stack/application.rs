@@ -1,19 +1,20 @@
-//! The defaults of `swarmr deploy`: local mounts and environments.
+//! The defaults of `swarmr deploy`: environments, and the settings of services.
 
 use swarmr_compose::application::{Application, Environment, LocalFile, LocalPath, outline};
 use swarmr_compose::{Content, Request, Stack, convert};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::file::target_in;
 
 use super::{render_findings, request, run_with_files};
 
-const LOCAL: [(&str, &str); 8] = [
+const LOCAL: [(&str, &str); 10] = [
     ("/app/site.conf", "site"),
     ("/app/start.sh", "#!/bin/sh"),
     ("/app/conf/a$b.conf", "a"),
     ("/app/conf/sub/empty", ""),
     ("/app/conf/tls.key", "key"),
     ("/app/rows/PG_VERSION", "17"),
+    ("/app/kept/.gitkeep", ""),
+    ("/app/state/home.db", "SQLite\0"),
     ("/app/db.sqlite3", "SQLite\0"),
     ("/shared/other.conf", "other"),
 ];
@@ -33,7 +34,7 @@ fn inspect(source: &str, _: &str) -> LocalPath {
     }
 }
 
-fn read(files: &[(&str, &str)], path: &str) -> Content {
+pub(super) fn read(files: &[(&str, &str)], path: &str) -> Content {
     let found = files.iter().chain(&LOCAL).find(|(name, _)| *name == path);
     found.map_or(Content::Missing, |(_, text)| {
         Content::Bytes(text.as_bytes().to_vec())
@@ -41,7 +42,7 @@ fn read(files: &[(&str, &str)], path: &str) -> Content {
 }
 
 /// Also checks that the files of the release give the same stack without these defaults.
-fn load(
+pub(super) fn load(
     application: &Application,
     mut request: Request,
     files: &[(&str, &str)],
@@ -65,135 +66,22 @@ fn load(
     Ok((stack, render_findings(&warnings)))
 }
 
+pub(super) fn application(deployed: Vec<ServiceSpec>) -> Application {
+    Application {
+        inspect,
+        deployed,
+        environment: None,
+        existing_volumes: Default::default(),
+        namespace: String::new(),
+    }
+}
+
 pub(super) fn project(file: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
-    let application = Application {
-        inspect,
-        deployed,
-        environment: None,
-    };
-    load(&application, request(&["c.yml"], &[]), &[("c.yml", file)])
-}
-
-fn mounting(mounts: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
-    let file = format!("services: {{web: {{build: ., volumes: [{mounts}]}}}}");
-    project(&file, deployed)
-}
-
-fn paths(stack: &Stack) -> String {
-    let container = &stack.services[0].task_template.container_spec;
-    let mounts = container
-        .mounts
-        .iter()
-        .map(|mount| format!("{} {}", mount.kind.as_deref().unwrap(), mount.target));
-    let files = container.written_files().map(|(kind, file)| {
-        format!(
-            "{} {} {:o}",
-            kind.word(),
-            target_in(file),
-            file["File"]["Mode"].as_u64().unwrap()
-        )
-    });
-    let mut all = Vec::from_iter(mounts.chain(files));
-    all.sort();
-    all.join(", ")
-}
-
-#[test]
-fn local_mounts_are_replaced() {
-    for (mounts, expected) in [
-        ("./site.conf:/etc/site.conf", "config /etc/site.conf 444"),
-        ("/app/site.conf:/s:ro", "config /s 444"),
-        ("../shared/other.conf:/o", "config /o 444"),
-        (
-            "{type: bind, source: start.sh, target: /s}",
-            "config /s 555",
-        ),
-        (
-            "./conf:/c:ro",
-            "config /c/a$b.conf 444, config /c/sub/empty 444, secret /c/tls.key 444, tmpfs /c",
-        ),
-        (
-            "./conf:/c, ./start.sh:/c/tls.key, /c/sub",
-            "config /c/a$b.conf 444, config /c/tls.key 555, tmpfs /c, volume /c/sub",
-        ),
-        (
-            "./rows:/var/lib/postgresql/data",
-            "volume /var/lib/postgresql/data",
-        ),
-        ("./new:/out, ./new:/in:ro", "volume /in, volume /out"),
-        (".:/code", ""),
-        (
-            "/shared/other.conf:/o:ro, /app/rows:/data",
-            "bind /data, bind /o",
-        ),
-    ] {
-        assert_eq!(paths(&mounting(mounts, Vec::new()).unwrap().0), expected);
-    }
-}
-
-#[test]
-fn missing_files_and_databases_are_refused() {
-    for mount in [
-        "./typo.conf:/a",
-        "./typo:/a:ro",
-        "./typo:/etc/a.conf",
-        "./Cadyfile:/etc/Caddyfile",
-        "./db.sqlite3:/db",
-    ] {
-        let error = mounting(mount, Vec::new()).unwrap_err();
-        assert!(
-            error.contains("c.yml:1: services.web.volumes: cannot ship ./"),
-            "{error}"
-        );
-    }
-}
-
-#[test]
-fn missing_directory_in_etc_is_empty() {
-    let mounts = "./ssl:/etc/ssl, ./site.conf:/etc/ssl/site";
-    let (first, warnings) = mounting(mounts, Vec::new()).unwrap();
-    assert_eq!(paths(&first), "config /etc/ssl/site 444, tmpfs /etc/ssl");
-    assert!(warnings.contains("./ssl does not exist"), "{warnings}");
-    assert_eq!(mounting(mounts, first.services.clone()).unwrap().0, first);
-}
-
-#[test]
-fn deployed_data_stays_where_it_is() {
-    let (on_node, _) = mounting("/srv/rows:/data", Vec::new()).unwrap();
-    let (stack, _) = mounting("./rows:/data", on_node.services.clone()).unwrap();
-    assert_eq!(stack.services, on_node.services);
-
-    let (mut in_volume, _) = mounting("./rows:/data", Vec::new()).unwrap();
-    let mount = &mut in_volume.services[0].task_template.container_spec.mounts[0];
-    assert_eq!(mount.source, "s_rows-363ac22f");
-    mount.target = "/other".to_owned();
-    let (stack, _) = mounting("./rows:/other", in_volume.services).unwrap();
-    assert_eq!(paths(&stack), "volume /other");
-}
-
-#[test]
-fn the_volume_of_a_local_directory_is_not_left_by_accident() {
-    let deployed = mounting("./rows:/data", Vec::new()).unwrap().0.services;
-    let application = Application {
-        inspect,
-        deployed,
-        environment: None,
-    };
-    for (source, volumes, is_refused) in [
-        ("rows", "rows: {}", true),
-        ("./moved", "other: {}", true),
-        ("./rows", "other: {}", false),
-        ("rows-363ac22f", "rows-363ac22f: {}", false),
-        ("rows", "rows: {}, rows-363ac22f: {}", false),
-        ("rows", "rows: {name: s_rows-363ac22f}", false),
-    ] {
-        let file = format!(
-            "services: {{web: {{build: ., volumes: ['{source}:/data']}}}}\nvolumes: {{{volumes}}}"
-        );
-        let error = load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)]).err();
-        let advises = error.map(|error| error.contains("mount rows-363ac22f:/data"));
-        assert_eq!(advises, is_refused.then_some(true), "{file}");
-    }
+    load(
+        &application(deployed),
+        request(&["c.yml"], &[]),
+        &[("c.yml", file)],
+    )
 }
 
 #[test]
@@ -202,11 +90,7 @@ fn variables_of_a_missing_optional_env_file_are_missed() {
     let new = old.replace("OLD", "NEW");
     let request = request(&["c.yml"], &[]);
     for (env_file, expected) in [("/app/web.env", vec!["SMTP"]), ("/app/unused", Vec::new())] {
-        let mut application = Application {
-            inspect,
-            deployed: Vec::new(),
-            environment: None,
-        };
+        let mut application = application(Vec::new());
         let ((first, previous), _) = run_with_files(
             &request,
             |path| read(&[("c.yml", old), (env_file, "SMTP=a")], path),
@@ -235,11 +119,7 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
     elsewhere.folder.path = "/ci".to_owned();
     // Without content in the optional file, the other file has simply been edited.
     for (local, expected) in [("KEY=real", vec!["KEY"]), ("", Vec::new())] {
-        let mut application = Application {
-            inspect,
-            deployed: Vec::new(),
-            environment: None,
-        };
+        let mut application = application(Vec::new());
         let checkout = [
             ("c.yml", file),
             ("/app/base.env", "KEY=first\nSAME=a"),
@@ -265,11 +145,7 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
 }
 
 fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
-    let application = Application {
-        inspect,
-        deployed,
-        environment: None,
-    };
+    let application = application(deployed);
     let file = format!("services: {{{services}}}\nvolumes:\n  files: {volume}\n");
     let (stack, _) = load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)]).unwrap();
     stack.services
@@ -370,9 +246,8 @@ pub(super) fn staging(
         production_services: Vec::new(),
     };
     let application = Application {
-        inspect,
-        deployed: Vec::new(),
         environment: Some(environment),
+        ..application(Vec::new())
     };
     let mut files = others.to_vec();
     files.extend([

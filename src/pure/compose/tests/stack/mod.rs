@@ -8,6 +8,7 @@ mod exposure;
 mod forms;
 mod malformed;
 mod merging;
+mod mounts;
 mod pods;
 mod pre_start;
 mod properties;

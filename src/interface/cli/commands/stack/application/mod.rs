@@ -4,6 +4,8 @@ pub(crate) mod guards;
 mod local_paths;
 mod report;
 
+use std::collections::BTreeSet;
+
 use clap::builder::Resettable;
 use clap::{Arg, Args, Id};
 use swarmr_client::api;
@@ -75,6 +77,8 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         inspect: local_paths::inspect,
         deployed,
         environment,
+        existing_volumes: volume_names(context).await,
+        namespace: context.scope.name().unwrap_or(DEFAULT).to_owned(),
     };
     let (mut stack, mut kept) = source.load_with(context, |request, files| {
         application.convert(request, files)
@@ -136,6 +140,13 @@ async fn omit_unknown_readiness(context: &Context, services: &mut [ServiceSpec])
             extension.readiness = None;
         }
     }
+}
+
+/// Without an answer, a data directory is refused as if it had no volume.
+async fn volume_names(context: &Context) -> BTreeSet<String> {
+    let list = context.call(api::volumes::list()).await;
+    let volumes = list.into_iter().flat_map(|list| list.volumes);
+    volumes.map(|volume| volume.name).collect()
 }
 
 async fn specs(context: &Context, stack: &str) -> Result<Vec<ServiceSpec>, Failure> {

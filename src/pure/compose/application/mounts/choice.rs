@@ -1,0 +1,183 @@
+//! Decides what replaces the mount of a client's path.
+//!
+//! No choice loses data unnoticed. Shipped files are read-only, so a wrong one makes a write fail. Data
+//! that the deployed service has stays where it is, whatever this client has at the path.
+
+use std::path::Path;
+
+use super::{LocalFile, LocalMount, LocalPath, file_name, key, relative};
+use crate::application::{Application, entries, text};
+use crate::load::Request;
+use crate::node::Node;
+use crate::redeploy::container_of;
+
+/// The names of directories that programs write to, besides those that end in `data`.
+const DATA_DIRECTORIES: [&str; 12] = [
+    "backup",
+    "backups",
+    "bitnami",
+    "cache",
+    "letsencrypt",
+    "log",
+    "logs",
+    "media",
+    "staticfiles",
+    "storage",
+    "tmp",
+    "uploads",
+];
+
+pub(super) enum Replacement {
+    File(LocalFile),
+    Directory(Vec<LocalFile>),
+    /// A missing directory for configuration. A volume would keep later files from being shipped.
+    Empty,
+    Volume {
+        /// Whether the client has files there, and the mount is not deployed with its volume.
+        has_files: bool,
+    },
+    /// The service's image is built from the directory.
+    Image,
+    /// The path on the node that the deployed service keeps its data in.
+    NodePath(String),
+    Refusal(String),
+}
+
+impl Application {
+    pub(super) fn choose(&self, mount: &LocalMount, tree: &Node, request: &Request) -> Replacement {
+        let container = container_of(&self.deployed, &request.name, &mount.service);
+        let mut deployed = container
+            .into_iter()
+            .flat_map(|container| &container.mounts);
+        let deployed =
+            deployed.find(|deployed| Path::new(&deployed.target) == Path::new(&mount.target));
+        if deployed.is_some_and(|deployed| deployed.source.ends_with(&key(&mount.source, request)))
+        {
+            return Replacement::Volume { has_files: false };
+        }
+        let replacement = if mount.is_in_etc() || !mount.is_build_context(tree) {
+            self.choose_by_content(mount, tree, request)
+        } else if mount.is_read_only {
+            Replacement::Image
+        } else {
+            Replacement::Refusal(format!(
+                "{} is the build's source, so what the service writes to {} would be lost with each task; \
+                 add :ro and mount named volumes where it writes, or move the mount to compose.override.yaml",
+                relative(&mount.source, &request.folder.path),
+                mount.target
+            ))
+        };
+        let Some(bind) = deployed.filter(|deployed| deployed.source.starts_with('/')) else {
+            return replacement;
+        };
+        let mut mounts = self.deployed.iter().flat_map(|spec| spec.mounts());
+        let has_writer = mounts.any(|other| other.source == bind.source && !other.read_only);
+        match replacement {
+            Replacement::File(_) => replacement,
+            Replacement::Directory(_) if !has_writer || mount.is_in_etc() => replacement,
+            _ => Replacement::NodePath(bind.source.clone()),
+        }
+    }
+
+    fn choose_by_content(&self, mount: &LocalMount, tree: &Node, request: &Request) -> Replacement {
+        let local = (self.inspect)(&mount.source, &request.folder.path);
+        let has_files = local.has_files();
+        let was_shipped = self.has_shipped(mount, request);
+        let refusal = |reason: &str| {
+            Replacement::Refusal(format!(
+                "cannot ship {}: {reason}, or mount a named volume for data, or an absolute path of the node",
+                relative(&mount.source, &request.folder.path)
+            ))
+        };
+        let has_volume =
+            !mount.is_read_only && !was_shipped && self.has_volume(&mount.source, tree, request);
+        // What cannot be configuration is data, unless it is deployed as configuration or is the project.
+        let may_be_data = mount.may_be_written()
+            && !was_shipped
+            && !Path::new(&request.folder.path).starts_with(&mount.source);
+        let is_volume = match &local {
+            LocalPath::Missing => {
+                has_volume || (!was_shipped && mount.may_be_written() && !mount.is_named_as_file())
+            }
+            LocalPath::File(_) => false,
+            LocalPath::Directory(files) => {
+                has_volume
+                    || mount.is_at_data_path()
+                    || (mount.may_be_written() && !has_files)
+                    || (may_be_data && files.iter().any(is_binary))
+            }
+            LocalPath::Unfit { is_directory, .. } => {
+                *is_directory && (has_volume || mount.is_at_data_path() || may_be_data)
+            }
+        };
+        match local {
+            _ if is_volume => Replacement::Volume { has_files },
+            LocalPath::Missing if was_shipped => {
+                refusal("it is deployed, but does not exist here; restore it")
+            }
+            LocalPath::Missing if mount.must_exist() => refusal("it does not exist; create it"),
+            LocalPath::Missing => Replacement::Empty,
+            LocalPath::File(file)
+                if mount.may_be_written() && (file.content.is_empty() || is_binary(&file)) =>
+            {
+                refusal("it is writable and holds no text; add :ro if it is only read")
+            }
+            LocalPath::File(file) => Replacement::File(file),
+            LocalPath::Directory(files) => Replacement::Directory(files),
+            LocalPath::Unfit { reason, .. } => {
+                refusal(&format!("{reason}; copy it into an image with \"build\""))
+            }
+        }
+    }
+}
+
+fn is_binary(file: &LocalFile) -> bool {
+    file.content.contains(&0)
+}
+
+impl LocalMount {
+    pub(super) fn is_in_etc(&self) -> bool {
+        self.target.contains("/etc/") || self.target.starts_with("/docker-entrypoint")
+    }
+
+    fn is_at_data_path(&self) -> bool {
+        let is_data = |name: &str| name.ends_with("data") || DATA_DIRECTORIES.contains(&name);
+        let target = Path::new(&self.target);
+        !self.is_read_only
+            && (target.parent() == Some(Path::new("/var/lib"))
+                || target == Path::new("/etc/letsencrypt")
+                || (!self.is_in_etc() && self.target.split('/').any(is_data)))
+    }
+
+    fn may_be_written(&self) -> bool {
+        self.is_at_data_path() || !(self.is_read_only || self.is_in_etc())
+    }
+
+    fn is_named_as_file(&self) -> bool {
+        let name = file_name(&self.source);
+        name.contains('.') && !(name.starts_with('.') && self.is_at_data_path())
+    }
+
+    /// Tells `nginx.conf`, `conf.d` or `Caddyfile` from an optional directory such as `ssl`.
+    fn must_exist(&self) -> bool {
+        self.is_read_only
+            || self.is_named_as_file()
+            || Path::new(&self.target).extension().is_some()
+            || self.target.ends_with("file")
+    }
+
+    fn is_build_context(&self, tree: &Node) -> bool {
+        let services = entries(tree, "services");
+        let own = services.iter().find(|service| service.key == self.service);
+        let image = own.and_then(|service| text(&service.node, "image"));
+        services.iter().any(|service| {
+            let context = service
+                .node
+                .get("build")
+                .and_then(|build| text(build, "context"));
+            context == Some(self.source.as_str())
+                && (service.key == self.service
+                    || (image.is_some() && text(&service.node, "image") == image))
+        })
+    }
+}
