@@ -113,6 +113,9 @@ pub struct DrainingTask {
     /// The volume that binds the task to the node, if that is why it stays.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub volume: String,
+    /// The directory of the node that binds the task, if that is why it stays.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub directory: String,
     /// Whether the task belongs to a global service. Such tasks stop after all others have left.
     #[serde(skip_serializing_if = "is_default")]
     pub global: bool,
@@ -340,19 +343,17 @@ pub fn is_blocked(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &Sta
     }
 }
 
-/// Describes a blocker. The scheduler sees only the constraint by which a host's directory binds a task.
+/// Returns a directory of its node that binds a task. The scheduler sees only the constraint.
+pub fn binding_directory<'a>(task: &swarmr_state::Task, state: &'a State) -> Option<&'a str> {
+    let spec = &state.service(task.service)?.spec;
+    let mount = spec.local_directories().next()?;
+    let is_bound = task.is_wanted() && task.node == Some(spec.directory_node()?);
+    is_bound.then_some(mount.source.as_str())
+}
+
 pub fn blocker_text(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &State) -> String {
-    let directory = state
-        .service(task.service)
-        .filter(|service| blocker.is_blocked() && service.spec.directory_node().is_some())
-        .and_then(|service| service.spec.local_directories().next());
-    match directory {
-        Some(mount) => format!(
-            "cannot leave its node, which has its directory {}: copy the files to another node and \
-             select that with a constraint on node.hostname, or deploy the mount with x-swarmr: \
-             {{pin: false}} if all nodes share it",
-            mount.source
-        ),
+    match binding_directory(task, state).filter(|_| blocker.is_blocked()) {
+        Some(path) => format!("cannot leave its node, which has its directory {path}"),
         None => blocker.to_string(),
     }
 }
@@ -380,6 +381,9 @@ fn draining_task(task: &swarmr_state::Task, state: &State) -> DrainingTask {
         volume: bound
             .filter(|_| task.is_wanted() && !global)
             .map_or_else(String::new, |used| used.name),
+        directory: binding_directory(task, state)
+            .unwrap_or_default()
+            .to_owned(),
         global: global && task.is_wanted(),
         name: match task.slot.number() {
             Some(number) => format!("{service}.{number}"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_api_types::node::{blocker_text, is_blocked};
+use swarmr_api_types::node::{binding_directory, blocker_text, is_blocked};
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::shell::quote;
@@ -205,6 +205,9 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         let suggestion = match first {
             DrainBlocker::Budget { .. } => {
                 "make more tasks of that service ready, relax its disruption budget"
+            }
+            _ if binding_directory(task, state).is_some() => {
+                "copy the files to another node and select that with a constraint on node.hostname"
             }
             _ => "free up capacity on other nodes",
         };

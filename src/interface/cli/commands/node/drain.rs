@@ -110,10 +110,35 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
     Ok(())
 }
 
+/// Returns whether a task stays until the user acts.
+fn is_pinned(task: &DrainingTask) -> bool {
+    task.global || (task.blocked && !(task.volume.is_empty() && task.directory.is_empty()))
+}
+
+/// Like [`blocked_by_volumes_error`], if a task is bound to a directory, which swarmr cannot move.
+fn blocked_by_directories_error(node: &str, drain: &Drain) -> Option<Failure> {
+    let bound = drain.tasks.iter().filter(|task| !task.directory.is_empty());
+    let bound: Vec<String> = bound
+        .map(|it| format!("{} (with its directory {})", it.name, it.directory))
+        .collect();
+    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(is_pinned) {
+        return None;
+    }
+    let text = format!(
+        "node {node} keeps the tasks that have data on its disk: {}",
+        bound.join(", ")
+    );
+    Some(Failure::new(Exit::Unschedulable, text).next(format!(
+        "To move one, copy its files to another node, and deploy it with a constraint on node.hostname. \
+         If all nodes share the directory, set x-swarmr: {{pin: false}} on the mount. \
+         \"swarmr node drain --force {}\" stops the tasks.",
+        quote(node)
+    )))
+}
+
 /// Returns an error if the drain cannot finish by itself, because the remaining tasks are bound to
 /// volumes.
 fn blocked_by_volumes_error(node: &str, drain: &Drain) -> Option<Failure> {
-    let is_pinned = |task: &DrainingTask| task.global || (task.blocked && !task.volume.is_empty());
     let bound = drain.tasks.iter().filter(|task| !task.volume.is_empty());
     let bound: Vec<String> = bound
         .map(|it| format!("{} (volume {})", it.name, it.volume))
@@ -173,7 +198,9 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
                 if drain.tasks.is_empty() {
                     return Ok(());
                 }
-                if let Some(failure) = blocked_by_volumes_error(node.name(), drain) {
+                let blocked = blocked_by_directories_error(node.name(), drain)
+                    .or_else(|| blocked_by_volumes_error(node.name(), drain));
+                if let Some(failure) = blocked {
                     return Err(failure);
                 }
             }
