@@ -38,7 +38,8 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
             ),
             format!(
                 "rejoin {name} with the command from swarmr join-token worker; if it is permanently lost: swarmr node \
-                 rm {name}"
+                 rm {}",
+                quote(name)
             ),
         );
     }

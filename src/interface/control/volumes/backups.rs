@@ -208,7 +208,8 @@ fn check_no_later_copy(state: &State, name: &str) -> Result<(), RequestError> {
     let host = state.volume_host(name, later);
     let problem = format!(
         "node {host} has a copy that was used later than the lost one. Use it with `swarmr volume \
-         bind {name} {host}`, or give it up by selecting a backup with --time"
+         bind {name} {}`, or give it up by selecting a backup with --time",
+        quote(&host)
     );
     Err(refused(name, problem).into())
 }

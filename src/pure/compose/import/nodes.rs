@@ -1,6 +1,7 @@
 //! Plans the import of node labels. Nodes are matched by host name.
 
 use serde_json::json;
+use swarmr_spec::shell::quote;
 use swarmr_spec::{Availability, NodeSpec};
 
 use super::plan::{EXISTS, ImportAction, Item, Kind, Note, join_abbreviated};
@@ -23,7 +24,8 @@ fn item(node: &Node, destination: &Swarm) -> Option<Item> {
     if availability != Availability::Active {
         notes.push(Note::Mind(format!(
             "its availability in Docker Swarm is {availability}; to match it, run \"swarmr node \
-             {availability} {name}\""
+             {availability} {}\"",
+            quote(name)
         )));
     }
     if node.spec.labels.is_empty() && notes.is_empty() {
