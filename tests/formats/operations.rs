@@ -51,6 +51,13 @@ fn operation_format_is_compatible_with_releases() {
             id: 7,
         }],
         vec![super::later::waiting_rollout()],
+        vec![Op::NoteAccesses(vec![
+            swarmr_state::command::origin::Access {
+                origin: origin(1),
+                action: "exec".to_owned(),
+                name: "web on one: sh".to_owned(),
+            },
+        ])],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -6,7 +6,10 @@ use swarmr_spec::{Nanos, NodeId, OperationId, Timestamp};
 use swarmr_state::audit::file;
 use swarmr_state::{AuditLog, Record};
 
-/// The record of one requested change.
+/// The variable in which the relay of a client that uses SSH has the name of that client's user.
+pub const SSH_USER_VARIABLE: &str = "SWARMR_SSH_USER";
+
+/// The record of one requested change, or of an access to a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct AuditRecord {
@@ -14,8 +17,8 @@ pub struct AuditRecord {
     pub number: u64,
     pub at: Timestamp,
     pub operation: OperationId,
-    /// The caller: the name of a client certificate, `uid:0` for a user of a manager's Unix socket,
-    /// or `token:worker` for a node that joined with a token.
+    /// The caller: the name of a client certificate, `uid:0` or `uid:0 (alice)` for a user of a
+    /// manager's Unix socket, or `token:worker` for a node that joined with a token.
     pub by: String,
     /// The caller's address, or `socket`.
     pub from: String,
@@ -38,6 +41,9 @@ pub struct AuditRecord {
 
 impl From<&Record> for AuditRecord {
     fn from(record: &Record) -> Self {
+        let access = record.lowered_access();
+        let (action, name) = access.unwrap_or((&*record.action, record.name.as_str()));
+        let refused = record.refused.as_ref().filter(|_| access.is_none());
         Self {
             number: record.number,
             at: record.at,
@@ -45,11 +51,11 @@ impl From<&Record> for AuditRecord {
             by: record.by.clone(),
             from: record.from.clone(),
             manager: record.manager,
-            action: record.action.to_string(),
+            action: action.to_owned(),
             id: record.object.clone(),
-            name: record.name.clone(),
+            name: name.to_owned(),
             version: record.version,
-            refused: record.refused.as_ref().map(ToString::to_string),
+            refused: refused.map(ToString::to_string),
         }
     }
 }

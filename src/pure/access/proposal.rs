@@ -228,6 +228,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::FormerManagerTold { .. }
         | Op::RaiseLevel(_)
         | Op::NoteRefusals(_)
+        | Op::NoteAccesses(_)
         | Op::ScaleServices(_)
         | Op::ChangeAlerts { .. }
         | Op::NoteBackup

@@ -30,9 +30,10 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Every requested change is recorded, even if it was rejected. A record shows the caller (a client \
-    certificate's name, uid:0 for a user of a manager's socket, task:… for a task, token:… for a joining node), the \
-    source address and what was changed. Secret contents are never recorded."
+    after_help = "Every requested change is recorded, even if it was rejected, and so are exec, attach, cp and port \
+    forwarding. A record shows the caller (a client certificate's name, uid:N with a name for a user of a manager's \
+    socket, task:… for a task, token:… for a joining node), the source address and the object. Secrets and the \
+    arguments of commands are never recorded."
 )]
 pub(crate) struct AuditArgs {
     /// Show records since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
@@ -45,7 +46,7 @@ pub(crate) struct AuditArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     limit: usize,
     /// Only show requests from this remote client (NAME) or this user of a manager's socket
-    /// (uid:1000)
+    /// (NAME or uid:1000)
     #[arg(long, value_name = "NAME|uid:NUMBER")]
     by: Option<String>,
     /// Output format: table, "table TEMPLATE", json, or a Go template

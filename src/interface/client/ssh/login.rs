@@ -1,5 +1,6 @@
 //! One `ssh` process, and the way in which it reaches the daemon's socket.
 
+use std::env;
 use std::io;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -7,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Request;
+use swarmr_api_types::audit::SSH_USER_VARIABLE;
 use swarmr_io::http1;
 use swarmr_io::pipe::Pipe;
+use swarmr_spec::shell::quote;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -107,7 +110,11 @@ impl Session {
     /// Returns `None` if the host has no relay.
     async fn with_relay(address: &SshAddress, show: fn(&str)) -> Result<Option<Self>, LoginError> {
         let socket = address.socket();
-        let script = format!("swarmr --socket {socket} ssh-relay 2>/dev/null || echo {NO_RELAY}");
+        // The audit log shows this name, because several people may share the host's account.
+        let user = env::var("SUDO_USER").or_else(|_| env::var("USER"));
+        let user = quote(&format!("{SSH_USER_VARIABLE}={}", user.unwrap_or_default()));
+        let script =
+            format!("env {user} swarmr --socket {socket} ssh-relay 2>/dev/null || echo {NO_RELAY}");
         let options = ["-oClearAllForwardings=yes"];
         let started = start(address, &options, &script, show).await?;
         if !started.has_relay {

@@ -17,6 +17,8 @@ pub enum Caller {
     /// A user of the local socket, which is equivalent to root. The kernel reports the UID.
     Socket {
         uid: Option<u32>,
+        /// Who is logged in under that UID, as far as the host knows.
+        person: Option<Arc<str>>,
     },
     /// A task that mounts the engine's socket, which is equivalent to root on its node.
     Task {
@@ -84,6 +86,12 @@ impl Caller {
         }
     }
 
+    /// Returns whether the caller's role is viewer in the cluster, or in one of its namespaces.
+    pub fn is_viewer_anywhere(&self) -> bool {
+        let mut grants = self.namespaces().into_iter().flat_map(|it| it.0.values());
+        self.role() == ClientRole::Viewer || grants.any(|role| *role == ClientRole::Viewer)
+    }
+
     /// Returns the caller's namespace if it has a role in exactly one.
     pub fn only_namespace(&self) -> Option<&str> {
         let namespaces = &self.namespaces()?.0;
@@ -95,8 +103,11 @@ impl Caller {
     /// collide with those of local users.
     pub fn name(&self) -> String {
         match self {
-            Self::Socket { uid: Some(uid) } => format!("uid:{uid}"),
-            Self::Socket { uid: None } => "uid:unknown".to_owned(),
+            Self::Socket { uid, person } => match (uid, person) {
+                (Some(uid), Some(person)) => format!("uid:{uid} ({person})"),
+                (Some(uid), None) => format!("uid:{uid}"),
+                (None, _) => "uid:unknown".to_owned(),
+            },
             Self::Task { name } => format!("task:{name}"),
             Self::Remote { client, .. } => client.name.clone(),
             Self::Guest { invitation, .. } => invitation.by.clone(),

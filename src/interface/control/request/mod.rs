@@ -4,6 +4,8 @@
 //! commits it with the origin that the audit log records and that makes a retry idempotent. Its
 //! errors carry no HTTP status, so each front end maps them to its own protocol.
 
+pub mod access;
+pub(crate) mod audit_queue;
 pub mod caller;
 mod checks;
 mod conditional;
@@ -30,6 +32,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use self::access::AccessLog;
 use self::caller::{Caller, Forbidden};
 pub use self::error::RequestError;
 use self::idempotency::IdempotentWrite;
@@ -60,6 +63,7 @@ pub struct RequestContext {
     pub shutdown: CancellationToken,
     pub one_offs: OneOffLeases,
     pub(crate) denials: mpsc::Sender<Refusal>,
+    pub(crate) access_log: Arc<AccessLog>,
     pub(crate) restricted: Arc<RestrictedStates>,
 }
 
@@ -88,8 +92,8 @@ impl RequestContext {
         Ok(self.restrict(self.read_unrestricted().await?))
     }
 
-    /// Like [`Self::read`], but includes the namespaces in which the caller has no role. Their
-    /// objects must not appear in a response.
+    /// Like [`Self::read`], but includes the namespaces in which the caller has no role, and the values
+    /// that viewers may not read. Neither may appear in a response, or decide it.
     pub async fn read_unrestricted(&self) -> Result<Arc<State>, Unavailable> {
         if self.is_stale && self.control.standing().is_manager() {
             let state = self.control.local_state();

@@ -60,7 +60,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     };
     let limit = if limit == 0 { usize::MAX } else { limit };
     let is_match = |record: &Record| {
-        (by.is_empty() || record.by == by)
+        (by.is_empty() || is_by(&record.by, by))
             && since.is_none_or(|since| record.at >= since)
             && until.is_none_or(|until| record.at < until)
     };
@@ -83,6 +83,12 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         found = compute::run(read).await;
     }
     chunked::list(found, Some).await
+}
+
+/// A user of the socket, such as `uid:1000 (alice as deploy)`, is found by the UID and by each name.
+fn is_by(recorded: &str, wanted: &str) -> bool {
+    let mut words = recorded.split([' ', '(', ')']);
+    recorded == wanted || (recorded.starts_with("uid:") && words.any(|word| word == wanted))
 }
 
 pub(crate) async fn check(api: &Api) -> HandlerResult {

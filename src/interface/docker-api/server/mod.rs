@@ -2,6 +2,7 @@
 
 mod dispatch;
 mod idempotency;
+mod person;
 mod replay;
 mod streams;
 pub(crate) mod tls;
@@ -115,14 +116,15 @@ async fn accept(api: Arc<Server>, listener: UnixListener, tasks: TaskTracker) {
                 let uid = peer.map(|peer| peer.uid());
                 let process = peer.and_then(|peer| peer.pid());
                 let slot = connections.admit(process.map_or(Owner::Anyone, Owner::Process));
-                let api = Arc::new(api.for_caller(Caller::Socket { uid }));
-                tasks.spawn(connection(
-                    api,
-                    stream,
-                    slot,
-                    RequestSource::Socket,
-                    IDLE_DEADLINE,
-                ));
+                let api = api.clone();
+                tasks.spawn(async move {
+                    let person = match peer {
+                        Some(peer) => person::behind(peer).await,
+                        None => None,
+                    };
+                    let api = Arc::new(api.for_caller(Caller::Socket { uid, person }));
+                    connection(api, stream, slot, RequestSource::Socket, IDLE_DEADLINE).await;
+                });
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a client connection");

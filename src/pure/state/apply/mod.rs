@@ -246,6 +246,12 @@ impl State {
                 }
                 Ok(Reply::Done)
             }
+            Op::NoteAccesses(accesses) => {
+                for access in accesses {
+                    self.trail.add_access(at, access);
+                }
+                Ok(Reply::Done)
+            }
             Op::ScaleServices(decisions) => Ok(self.scale_services(index, at, decisions)),
             Op::ChangeAlerts { raised, ended } => self.change_alerts(at, raised, ended),
             Op::NoteBackup => {

@@ -155,6 +155,7 @@ impl Op {
             Self::Plan(changes) => changes.iter().map(Change::needs).fold(oldest, Ord::max),
             Self::SteerService { steer, .. } => steer.needs(),
             Self::NoteRewind { .. } => Feature::Rewinds.level(),
+            Self::NoteAccesses(_) => Feature::AccessRecords.level(),
             Self::CreateService { .. } | Self::UpdateService { .. } => {
                 let written = self.written_service();
                 let mut dependencies = written.iter().flat_map(|(_, spec)| spec.depends_on());

@@ -10,7 +10,7 @@ use swarmr_spec::{Digest, OperationId, Timestamp};
 use super::record::{Link, Record};
 use super::subject::Subject;
 use crate::command::Reply;
-use crate::command::origin::{Origin, Refusal};
+use crate::command::origin::{Access, Origin, Refusal};
 use crate::objects::rejected::Rejected;
 
 /// The most recent audit records.
@@ -148,6 +148,18 @@ impl AuditLog {
         let why = refusal.why;
         let reply = Reply::Rejected(Rejected::Denied { why });
         self.add(at, refusal.origin, subject, &reply);
+    }
+
+    pub(crate) fn add_access(&mut self, at: Timestamp, access: Access) {
+        if self.numbers.contains_key(&access.origin.operation) {
+            return;
+        }
+        let subject = Subject {
+            action: access.action.into(),
+            id: String::new(),
+            name: access.name,
+        };
+        self.add(at, access.origin, subject, &Reply::Done);
     }
 
     fn push(&mut self, record: Record, digest: u64) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarmr_spec::{Digest, NodeId, OperationId, Timestamp};
 
+use crate::encoding::messages::NOT_REFUSED;
 use crate::objects::rejected::Rejected;
 
 /// A requested change and its outcome.
@@ -40,6 +41,14 @@ impl Record {
     /// Returns the JSON that is hashed and written to disk.
     pub fn json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Returns the action and the name of an access to a container that is stored as a refusal.
+    pub fn lowered_access(&self) -> Option<(&str, &str)> {
+        match &self.refused {
+            Some(Rejected::Denied { why }) if why == NOT_REFUSED => self.action.split_once(' '),
+            _ => None,
+        }
     }
 }
 

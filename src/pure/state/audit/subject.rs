@@ -293,6 +293,7 @@ impl State {
             | Op::Plan(_)
             | Op::RaiseLevel(_)
             | Op::NoteRefusals(_)
+            | Op::NoteAccesses(_)
             | Op::ScaleServices(_)
             | Op::ChangeAlerts { .. }
             | Op::NoteBackup

@@ -26,7 +26,7 @@ use swarmr_spec::{
     TokenId, UnlockKey,
 };
 
-use self::origin::{Origin, Refusal};
+use self::origin::{Access, Origin, Refusal};
 use crate::objects::alert::{Alert, AlertKey};
 use crate::objects::cluster::{Authority, JoinTokens};
 use crate::objects::document::TaskMetadata;
@@ -431,6 +431,8 @@ pub enum Op {
     },
     /// Begins or finishes a release of a stack.
     AdvanceRelease(Box<ReleaseStep>),
+    /// Changes nothing, but leaves an audit record of each access to a container.
+    NoteAccesses(Vec<Access>),
 }
 
 /// How a user changes a service.

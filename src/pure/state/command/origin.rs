@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, OperationId};
 
+use crate::encoding::messages::NOT_REFUSED;
+
 /// A client's request to a manager. Internal operations have no origin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
@@ -26,4 +28,26 @@ pub struct Refusal {
     /// The request's method and path, such as `POST /services/create`.
     pub request: String,
     pub why: String,
+}
+
+/// A request that has entered a container, which changes nothing in the state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    pub origin: Origin,
+    /// One word, such as `exec`.
+    pub action: String,
+    /// The container and its node, with the program, path or port.
+    pub name: String,
+}
+
+impl Access {
+    /// Returns the form for format level 5, where only a refusal can have any action.
+    /// [`crate::Record::lowered_access`] reads it back.
+    pub fn lowered(self) -> Refusal {
+        Refusal {
+            origin: self.origin,
+            request: format!("{} {}", self.action, self.name),
+            why: NOT_REFUSED.to_owned(),
+        }
+    }
 }

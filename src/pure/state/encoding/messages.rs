@@ -19,6 +19,8 @@ pub const PAUSED: &str = "paused";
 pub const AWAITING_HEALTH: &str = "waiting for its health check to pass";
 /// How the error of a task begins that runs nevertheless.
 pub const WARNING: &str = "warning: ";
+/// The reason in the audit record of an access to a container, below format level 6.
+pub(crate) const NOT_REFUSED: &str = "not refused, but format level 5 has no other record for it";
 
 /// The meaning of the error that a node has reported for a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -76,6 +76,8 @@ features! {
             "[An operator's backups displace no others](backups.md#retention)",
             nodes: "Those that back up volumes",
             until_then: "An operator's `backup run` counts as an admin's.";
+        /// Access to a container has its own kind of audit record.
+        AccessRecords;
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A binding records that its node has taken it over.

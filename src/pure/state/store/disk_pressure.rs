@@ -155,6 +155,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             | Self::RemoveRegistry { .. }
             | Self::RaiseLevel(_)
             | Self::NoteRefusals(_)
+            | Self::NoteAccesses(_)
             | Self::ScaleServices(_)
             | Self::ChangeAlerts { .. }
             | Self::NoteBackup

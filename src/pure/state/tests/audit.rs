@@ -7,7 +7,7 @@ use crate::audit::file::{examine, last_number, line, records};
 use crate::audit::log::AuditLog;
 use crate::audit::record::{Link, Record};
 use crate::command::ServiceAction;
-use crate::command::origin::{Origin, Refusal};
+use crate::command::origin::{Access, Origin, Refusal};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::token::JoinToken;
 
@@ -171,6 +171,24 @@ fn a_refused_role_leaves_one_record() {
     assert_eq!(log.state.trail().head().number, 1);
     let why = "no".to_owned();
     assert_eq!(log.record(1).refused, Some(Rejected::Denied { why }));
+}
+
+#[test]
+fn an_access_leaves_one_record_in_either_form() {
+    let mut log = Log::started();
+    let access = |operation| Access {
+        origin: origin(operation),
+        action: "exec".to_owned(),
+        name: "web on one: sh".to_owned(),
+    };
+    log.apply(Op::NoteRefusals(vec![access(1).lowered()]));
+    log.apply(Op::NoteAccesses(vec![access(2), access(2)]));
+    assert_eq!(log.state.trail().head().number, 2);
+    let expected = ("exec", "web on one: sh");
+    assert_eq!(log.record(1).lowered_access(), Some(expected));
+    let record = log.record(2);
+    assert_eq!((&*record.action, record.name.as_str()), expected);
+    assert_eq!(record.refused, None);
 }
 
 #[test]
