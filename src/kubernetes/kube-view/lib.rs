@@ -19,6 +19,7 @@ pub mod metrics;
 mod network;
 mod page;
 mod pod;
+mod redaction;
 mod replication_controller;
 mod table;
 #[cfg(test)]
@@ -37,6 +38,7 @@ use swarmr_state::{Service, State, Task};
 pub use self::cluster::storage::{RECLAIM_POLICY, is_retained, provisioned_name};
 use self::delta::Delta;
 pub use self::page::{Listing, Page, PageRange, page};
+pub use self::redaction::Redaction;
 pub use self::table::table;
 pub use self::workload::budget::blocking_budget;
 pub use self::workload::scale::scale;
@@ -81,13 +83,17 @@ pub fn write_items(
     resource: &Resource,
     namespace: Option<&str>,
     filter: &Filter,
+    redaction: Redaction,
     out: &mut Vec<u8>,
 ) {
     if resource.kind == Kind::Pod && !filter.has_fields() {
-        pod::write_items(state, namespace, filter, out)
+        pod::write_items(state, namespace, filter, redaction, out)
     } else {
         let mut objects = list(state, resource, namespace, filter);
-        objects.iter_mut().for_each(|it| add_nulls(resource, it));
+        for object in &mut objects {
+            redaction.apply(object);
+            add_nulls(resource, object);
+        }
         json::write(out, &objects)
     }
 }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use crate::nullable::{is_default, nullable};
 use crate::service::Labels;
 
+/// The label of a config from `swarmr run --file`, with the name of the service that it was created for.
+pub const RUN_LABEL: &str = "io.swarmr.run.service";
+
 /// `ConfigSpec` of the Engine API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]

@@ -47,6 +47,7 @@ pub mod policy;
 pub mod privileges;
 pub mod protection;
 mod publishing;
+pub mod redact;
 pub mod release;
 pub mod remote;
 pub mod retry_after;

@@ -17,6 +17,7 @@ mod tests;
 pub(crate) mod webhook;
 
 use swarmr_api_types::format::escape_controls;
+use swarmr_spec::redact::REDACTED;
 use swarmr_spec::validate::{
     Problem, allow_stored, validate, validate_config, validate_network, validate_network_policy,
     validate_node, validate_secret, validate_selector_service,
@@ -77,6 +78,13 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
             let (ServiceChange::Spec(spec), Some(service)) = (&**change, state.service(*id)) else {
                 return Ok(());
             };
+            if spec.has_placeholder_for(&service.spec) {
+                return Err(AdmissionError::Refused(format!(
+                    "service {} would get {REDACTED} in place of a value or a command, as in a spec \
+                     that a viewer has read; read it with the role operator",
+                    spec.name
+                )));
+            }
             let mut problems = validate(spec);
             allow_stored(&mut problems, &service.spec);
             require_none("service", problems)?;

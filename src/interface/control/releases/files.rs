@@ -137,19 +137,21 @@ impl Planner<'_> {
                 Box::new(spec.renamed(file.spec.name())),
             )
         };
-        if S::FILE_KIND == FileKind::Secret {
-            // The plan would let the caller test guesses of the content. The write is refused instead.
-            if let Some(file) = generations
+        // The plan would let the caller test guesses of the content. The write is refused instead.
+        let is_redacted = current.spec.payload().is_empty();
+        if (S::FILE_KIND == FileKind::Secret || is_redacted)
+            && let Some(file) = generations
                 .all
                 .values()
                 .find(|it| self.api.authorize(&relabel(it)).is_err())
-            {
-                self.preview.notes.push(format!(
-                    "secret {name}: your role cannot see whether its content changes"
-                ));
-                self.effects.push(relabel(file));
-                return reference(current);
-            }
+        {
+            self.preview.notes.push(format!(
+                "{kind} {name}: your role cannot see whether its content changes"
+            ));
+            self.effects.push(relabel(file));
+            return reference(current);
+        }
+        if S::FILE_KIND == FileKind::Secret {
             let digest = payload_digest(spec.payload());
             if spec.payload() != current.spec.payload()
                 && generations

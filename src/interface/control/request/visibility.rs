@@ -1,4 +1,5 @@
-//! The part of the cluster that a caller may see.
+//! The part of the cluster that a caller may see: only its namespaces, and a redacted state wherever
+//! its role is viewer. Who may write an object therefore never reads a redacted form of it.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -6,6 +7,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use swarmr_spec::OperationId;
 use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::store::redaction::Redactor;
 use swarmr_state::{Op, Rejected, State};
 
 use super::RequestContext;
@@ -17,7 +20,10 @@ const CACHED_STATES_MAX: usize = 32;
 
 /// The latest restricted states. Callers poll and stream, and so need the same one many times.
 #[derive(Debug, Default)]
-pub(crate) struct RestrictedStates(Mutex<VecDeque<Restricted>>);
+pub(crate) struct RestrictedStates {
+    entries: Mutex<VecDeque<Restricted>>,
+    redactor: Mutex<Redactor>,
+}
 
 #[derive(Debug)]
 struct Restricted {
@@ -27,16 +33,17 @@ struct Restricted {
 }
 
 impl RestrictedStates {
+    /// Without namespaces, returns the state for a viewer of the whole cluster.
     fn get(&self, unrestricted: &Arc<State>, namespaces: &NamespaceRoles) -> Arc<State> {
         let unrestricted_ref = Arc::downgrade(unrestricted);
         let is_match = |it: &&Restricted| {
             it.unrestricted.ptr_eq(&unrestricted_ref) && it.namespaces == *namespaces
         };
-        if let Some(found) = self.0.lock().iter().find(is_match) {
+        if let Some(found) = self.entries.lock().iter().find(is_match) {
             return found.state.clone();
         }
-        let state = Arc::new(compute::in_place(|| unrestricted.restricted_to(namespaces)));
-        let mut entries = self.0.lock();
+        let state = Arc::new(compute::in_place(|| self.build(unrestricted, namespaces)));
+        let mut entries = self.entries.lock();
         entries.retain(|it| it.unrestricted.strong_count() > 0);
         entries.truncate(CACHED_STATES_MAX - 1);
         entries.push_front(Restricted {
@@ -46,16 +53,42 @@ impl RestrictedStates {
         });
         state
     }
+
+    fn build(&self, unrestricted: &State, namespaces: &NamespaceRoles) -> State {
+        let redacted = || self.redactor.lock().redact(unrestricted);
+        if namespaces.is_cluster_wide() {
+            return redacted();
+        }
+        let state = unrestricted.restricted_to(namespaces);
+        let is_viewed = |name: &str| namespaces.role_in(name) == Some(ClientRole::Viewer);
+        if namespaces.0.keys().any(|name| is_viewed(name)) {
+            state.with_redacted(&redacted(), is_viewed)
+        } else {
+            state
+        }
+    }
 }
 
 impl RequestContext {
-    /// Returns what the caller may see of a state: all of it, unless its role is limited to
-    /// namespaces.
+    /// Returns what the caller may see of a state.
     pub fn restrict(&self, state: Arc<State>) -> Arc<State> {
         match self.caller.namespaces() {
             Some(namespaces) => self.restricted.get(&state, namespaces),
+            None if self.caller.role() == ClientRole::Viewer => self.redacted(&state),
             None => state,
         }
+    }
+
+    /// Returns a state as a viewer of all namespaces sees it.
+    pub fn redacted(&self, unrestricted: &Arc<State>) -> Arc<State> {
+        self.restricted
+            .get(unrestricted, &NamespaceRoles::default())
+    }
+
+    /// Returns whether the object with this name is redacted for the caller.
+    pub fn is_viewer_of(&self, state: &State, name: &str) -> bool {
+        let role = self.caller.role_in(state.namespace_of(name));
+        role.is_none_or(|role| role == ClientRole::Viewer)
     }
 
     /// Returns what the caller may see of this manager's latest state, which may be stale.

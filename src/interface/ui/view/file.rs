@@ -76,6 +76,10 @@ fn summary(
 }
 
 fn content(bytes: &[u8]) -> Markup {
+    // Only a redacted config is empty.
+    if bytes.is_empty() {
+        return html! { p { "Viewers do not see the files of a project." } };
+    }
     let Ok(text) = std::str::from_utf8(bytes) else {
         return html! { p { (bytes.len()) " bytes of binary data." } };
     };

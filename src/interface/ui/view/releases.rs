@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use swarmr_api_types::release::{self, ReleaseStatus, ReleasedService, StackRelease};
 use swarmr_api_types::uri::encode;
+use swarmr_spec::redact::REDACTED;
 use swarmr_spec::release::ReleaseSource;
 
 use super::NotFound;
@@ -186,7 +187,11 @@ fn files(source: &ReleaseSource) -> Markup {
         @if source.files.is_empty() { p.next { "The files of this release were not kept." } }
         @for file in &source.files {
             h3 { (file_name(source, file)) }
-            div.listing tabindex="0" { (credentials::lines(file.content.lines())) }
+            @if file.content == REDACTED {
+                p.next { "Viewers do not see its content." }
+            } @else {
+                div.listing tabindex="0" { (credentials::lines(file.content.lines())) }
+            }
         }
     }
 }

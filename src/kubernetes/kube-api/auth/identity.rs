@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde_json::json;
 use swarmr_access::rbac::{Attributes, Rbac, Subject};
 use swarmr_control::request::caller::Caller;
-use swarmr_kube_model::Status;
+use swarmr_kube_model::{Resource, Status};
+use swarmr_kube_view::Redaction;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::Client;
@@ -112,6 +113,32 @@ impl Identity {
             }
         }
         Err(status)
+    }
+
+    /// Returns what the user does not see of the objects that a request returns. Who may write them
+    /// sees all, and so never writes a placeholder back. What RBAC lets an account read, it reads as in
+    /// Kubernetes, but a Swarm service's author has not agreed to that.
+    pub(crate) fn redaction(
+        &self,
+        rbac: &Rbac,
+        resource: &Resource,
+        request: &Attributes<'_>,
+    ) -> Redaction {
+        let may = |verb: &'static str| {
+            let write = Attributes {
+                verb,
+                subresource: "",
+                ..*request
+            };
+            self.allows(rbac, &write)
+        };
+        if !resource.namespaced || may("update") || may("patch") {
+            Redaction::Nothing
+        } else if matches!(self.subject, Some(Subject::Account { .. })) {
+            Redaction::SwarmServices
+        } else {
+            Redaction::Everything
+        }
     }
 
     /// Checks that the user has all rights of a service account, before it gets to act as that.

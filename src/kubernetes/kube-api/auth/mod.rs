@@ -56,8 +56,9 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    pub(crate) fn check(&self, api: &Api, state: &State) -> Result<(), Status> {
+    pub(crate) fn check(&self, api: &Api, state: &State) -> Result<Identity, Status> {
         let identity = self.sender.identify(api, state)?;
-        identity.require(&api.rbac(state), &self.target.attributes())
+        identity.require(&api.rbac(state), &self.target.attributes())?;
+        Ok(identity)
     }
 }

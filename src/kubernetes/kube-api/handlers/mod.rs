@@ -22,6 +22,7 @@ use swarmr_control::request::RequestContext;
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::webhook::Operation;
 use swarmr_kube_model::{Kind, Resource, Status, decode};
+use swarmr_kube_view::Redaction;
 use swarmr_spec::budget::Budget;
 use swarmr_spec::{ClientId, Timestamp};
 use swarmr_state::State;
@@ -123,9 +124,16 @@ impl Call<'_> {
 
     /// Responds with a view.
     async fn respond(&self, code: u16, object: Value) -> Result<BufferedResponse, Status> {
-        let object = self.converted(object).await?;
+        let mut object = self.converted(object).await?;
+        self.redaction().apply(&mut object);
         let body = self.format.object(self.resource, object, self.now());
         Ok(BufferedResponse::new(code, &body))
+    }
+
+    fn redaction(&self) -> Redaction {
+        let request = self.path.attributes(self.verb);
+        let rbac = self.api.rbac(&self.state);
+        self.identity.redaction(&rbac, self.resource, &request)
     }
 
     fn token_reader(&self) -> TokenReader<'_> {

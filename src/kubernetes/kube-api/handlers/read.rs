@@ -47,8 +47,10 @@ pub(super) async fn list(
     .into_bytes();
     let scope = call.path.scope();
     let filter = &options.filter;
-    compute::run(|| swarmr_kube_view::write_items(&state, resource, scope, filter, &mut json))
-        .await;
+    let redaction = call.redaction();
+    let write =
+        || swarmr_kube_view::write_items(&state, resource, scope, filter, redaction, &mut json);
+    compute::run(write).await;
     json.push(b'}');
     Ok(BufferedResponse {
         code: 200,
@@ -67,7 +69,11 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub(super) fn respond(self, call: &Call<'_>) -> BufferedResponse {
+    pub(super) fn respond(mut self, call: &Call<'_>) -> BufferedResponse {
+        let redaction = call.redaction();
+        for object in &mut self.objects {
+            redaction.apply(object);
+        }
         let version = self.version.to_string();
         let format = call.format;
         let mut list = format.list(call.resource, self.objects, &version, call.now());

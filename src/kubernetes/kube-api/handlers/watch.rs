@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use swarmr_control::compute;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, Resource, Status, k8s};
-use swarmr_kube_view::Change;
+use swarmr_kube_view::{Change, Redaction};
 use swarmr_spec::Timestamp;
 use swarmr_state::State;
 use tokio::sync::watch;
@@ -57,6 +57,7 @@ pub(crate) async fn start(
         namespace: call.path.scope().map(str::to_owned),
         filter: options.filter,
         format: call.format,
+        redaction: call.redaction(),
         index: call.state.index(),
         repeats: None,
         bookmark: None,
@@ -93,6 +94,7 @@ struct Watch {
     namespace: Option<String>,
     filter: Filter,
     format: Format,
+    redaction: Redaction,
     /// The log index up to which the changes have been added to `output`.
     index: u64,
     /// A log entry of which the client has seen at least one event.
@@ -164,10 +166,17 @@ impl Watch {
             self.has_ended = true;
             return Ok(false);
         }
-        self.permit.check(&self.api, &latest)?;
+        self.redaction = self.authorize(&latest)?;
         let has_advanced = latest.index() > self.index && self.add_entries(&latest).await?;
         self.has_ended = latest.index() <= self.index && self.is_undefined(&latest);
         Ok(has_advanced)
+    }
+
+    /// Checks that the client may still watch, and returns what it may see now.
+    fn authorize(&self, state: &State) -> Result<Redaction, Status> {
+        let identity = self.permit.check(&self.api, state)?;
+        let request = self.permit.target.attributes();
+        Ok(identity.redaction(&self.api.rbac(state), &self.resource, &request))
     }
 
     async fn add_entries(&mut self, latest: &State) -> Result<bool, Status> {
@@ -285,6 +294,7 @@ impl Watch {
                 reader.fill(&self.resource, std::slice::from_mut(&mut object));
             }
         }
+        self.redaction.apply(&mut object);
         let object = self.format.object(&self.resource, object, now);
         self.add(kind, &object);
     }

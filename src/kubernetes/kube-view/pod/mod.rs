@@ -15,6 +15,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::TASK_ANNOTATION;
 use swarmr_kube_model::selector::Filter;
 use swarmr_spec::kubernetes::{self, WorkloadKind};
+use swarmr_spec::redact::{redact_kubernetes, redacted_json};
 use swarmr_spec::service::Labels;
 use swarmr_spec::template::ORDINAL;
 use swarmr_spec::{Nanos, NetworkId, NodeId, ServiceId, ServiceSpec};
@@ -25,7 +26,7 @@ use self::status::{Host, Status, Time};
 use self::template::Template;
 use crate::delta::Delta;
 use crate::json::{self};
-use crate::{Change, workload};
+use crate::{Change, Redaction, workload};
 
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
@@ -34,8 +35,15 @@ pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
 }
 
 /// Writes the pods that pass a filter without fields. Most are serialized without building values.
-pub(crate) fn write_items(state: &State, scope: Option<&str>, filter: &Filter, out: &mut Vec<u8>) {
+pub(crate) fn write_items(
+    state: &State,
+    scope: Option<&str>,
+    filter: &Filter,
+    redaction: Redaction,
+    out: &mut Vec<u8>,
+) {
     let mut renderer = Renderer::new(state);
+    renderer.redaction = redaction;
     out.push(b'[');
     let start = out.len();
     for pod in find::all(state, scope) {
@@ -123,6 +131,8 @@ pub(crate) struct Renderer<'a> {
     state: &'a State,
     shared: BTreeMap<(ServiceId, u64, Option<u64>), Rc<Shared>>,
     hosts: BTreeMap<NodeId, Rc<Host>>,
+    /// Only for [`Self::write`], whose pods cannot be redacted afterwards.
+    redaction: Redaction,
 }
 
 impl<'a> Renderer<'a> {
@@ -131,6 +141,7 @@ impl<'a> Renderer<'a> {
             state,
             shared: BTreeMap::new(),
             hosts: BTreeMap::new(),
+            redaction: Redaction::Nothing,
         }
     }
 
@@ -233,7 +244,8 @@ impl<'a> Renderer<'a> {
                 return;
             }
         }
-        if let Some(object) = self.object(pod).filter(|it| filter.matches(it)) {
+        if let Some(mut object) = self.object(pod).filter(|it| filter.matches(it)) {
+            self.redaction.apply(&mut object);
             json::write(out, &object);
             out.push(b',');
         }
@@ -242,8 +254,12 @@ impl<'a> Renderer<'a> {
     fn shared(&mut self, namespace: &str, task: &Task, native: &ServiceSpec) -> Rc<Shared> {
         let key = (task.service, task.spec_version, task.slot.run());
         let ephemeral = self.state.ephemeral_containers(task.id);
+        let is_redacted = self.redaction.covers(native);
         let render = || {
-            let template = Template::of_tasks(native, namespace).with_ephemeral(ephemeral);
+            let mut template = Template::of_tasks(native, namespace).with_ephemeral(ephemeral);
+            if is_redacted {
+                redact_kubernetes(&mut template.spec);
+            }
             let is_uniform =
                 !has_identity(native) && k8s::PodSpec::new(&template.spec).node_name().is_empty();
             let open_spec = is_uniform.then(|| {
@@ -286,6 +302,11 @@ impl<'a> Renderer<'a> {
         labels: Labels,
     ) -> Metadata<'b> {
         let mut annotations = self.state.pod_annotations(task);
+        if self.redaction == Redaction::Everything {
+            for text in annotations.values_mut() {
+                *text = redacted_json(text);
+            }
+        }
         annotations.insert(TASK_ANNOTATION.to_owned(), task.id.to_string());
         let template = &shared.template;
         if template.containers.len() > 1

@@ -268,12 +268,20 @@ fn checked_list(
         assert_pages(state, kind, scope, &objects);
         let mut expected = objects.clone();
         expected.iter_mut().for_each(|it| add_nulls(resource, it));
-        let mut written = Vec::new();
-        crate::write_items(state, resource, scope, &filter, &mut written);
-        assert_eq!(
-            serde_json::from_slice::<Vec<Value>>(&written).unwrap(),
-            expected
-        );
+        // Each redacts more than the one before.
+        for redaction in [
+            crate::Redaction::Nothing,
+            crate::Redaction::SwarmServices,
+            crate::Redaction::Everything,
+        ] {
+            expected.iter_mut().for_each(|it| redaction.apply(it));
+            let mut written = Vec::new();
+            crate::write_items(state, resource, scope, &filter, redaction, &mut written);
+            assert_eq!(
+                serde_json::from_slice::<Vec<Value>>(&written).unwrap(),
+                expected
+            );
+        }
         for object in &objects {
             let (namespace, name) = key_of(object);
             assert_eq!(

@@ -13,6 +13,7 @@ mod inverted_index;
 mod label_index;
 pub(crate) mod lookup;
 pub(crate) mod namespace_index;
+pub mod redaction;
 pub(crate) mod route_index;
 pub(crate) mod selector_index;
 pub(crate) mod service_features;

@@ -8,8 +8,8 @@ use swarmr_api_types::ErrorCode;
 use swarmr_api_types::release as wire;
 use swarmr_api_types::release_plan::{ReleasePlan, Rotation, StackStatus};
 use swarmr_control::compute;
-use swarmr_control::releases::{FoundDirectories, Planned, Planner};
-use swarmr_control::request::WriteError;
+use swarmr_control::releases::{Deployment, FoundDirectories, Planned, Planner};
+use swarmr_control::request::{RequestError, WriteError};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -154,6 +154,9 @@ fn plan(
     }
     let planner = Planner::new(api, &DockerValidator, state, stack, &request.options);
     let planned = match (&request.stack, &request.rotation) {
+        (Some(desired), _) if api.is_viewer_of(state, &format!("{stack}_")) => {
+            preview_for_viewer(planner, desired.decode()?, found)
+        }
         (Some(desired), _) => planner.deployment(desired.decode()?, found),
         (None, Some(Rotation::Secret(body))) => {
             planner.rotation(admit_renewal::<SecretSpec>(body.to_string().as_bytes())?)
@@ -164,6 +167,21 @@ fn plan(
         (None, None) => planner.rollback(rollback_target(api, state, stack, request)?),
     };
     Ok(planned?)
+}
+
+/// The deployed specs are redacted, so only redacted ones compare with them.
+fn preview_for_viewer(
+    planner: Planner<'_>,
+    mut desired: Deployment,
+    found: &FoundDirectories,
+) -> Result<Planned, RequestError> {
+    for spec in &mut desired.specs.services {
+        spec.redact();
+    }
+    let mut planned = planner.deployment(desired, found)?;
+    let note = "your role cannot see whether the values of variables or commands change";
+    planned.preview.notes.push(note.to_owned());
+    Ok(planned)
 }
 
 /// By default it is the last release that succeeded before the newest. If the newest one succeeded, and a

@@ -98,6 +98,12 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
             (service.id, service.name().to_owned(), missing, op)
         }
     };
+    // A comparison with the real values would let a viewer test guesses.
+    let unrestricted = if api.is_viewer_of(&unrestricted, &name) {
+        api.redacted(&unrestricted)
+    } else {
+        unrestricted
+    };
     api.authorize_unrestricted(&op, &unrestricted)?;
     RequestContext::admit(&op, &unrestricted)?;
     let may_mount = api.authorize(&op).is_ok();

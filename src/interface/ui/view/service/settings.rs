@@ -1,5 +1,5 @@
 //! The parts of a service's view that show its spec: volumes, environment, health check and
-//! placement. Viewers may read all of it, as they may in the API.
+//! placement.
 
 use std::collections::BTreeSet;
 

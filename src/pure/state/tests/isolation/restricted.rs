@@ -70,3 +70,30 @@ fn restricted_view_hides_other_namespaces_and_cluster_keys() {
     let front = view.assigned_selector(view.selector_service("team_front").unwrap());
     assert_eq!(front.unwrap().members[0].address, own);
 }
+
+#[test]
+fn a_redactor_follows_changes_and_keeps_what_has_not_changed() {
+    let mut log = cluster();
+    log.namespace("team", "");
+    let with_key = |name: &str| {
+        let mut spec = app(name, "web");
+        spec.task_template.container_spec.env = vec!["KEY=hunter2".to_owned()];
+        spec
+    };
+    let reveals =
+        |state: &State, id| format!("{:?}", state.service(service(id))).contains("hunter2");
+    let mut redactor = crate::store::redaction::Redactor::default();
+    accepted(log.create(1, with_key("web")));
+    let first = redactor.redact(&log.state);
+    accepted(log.create(2, with_key("team_web")));
+    let second = redactor.redact(&log.state);
+    assert!(!reveals(&second, 1) && !reveals(&second, 2));
+    assert!(second.service(service(2)).is_some());
+    let web = |state: &State| std::sync::Arc::as_ptr(state.service(service(1)).unwrap());
+    assert_eq!(web(&first), web(&second));
+
+    let mixed = log.state.clone().with_redacted(&second, |it| it == "team");
+    assert!(reveals(&mixed, 1) && !reveals(&mixed, 2));
+    log.apply(Op::RemoveService { id: service(1) });
+    assert!(redactor.redact(&log.state).service(service(1)).is_none());
+}

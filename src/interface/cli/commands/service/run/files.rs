@@ -11,7 +11,7 @@ use serde_json::Value;
 use swarmr_api_types::Config;
 use swarmr_client::api;
 use swarmr_client::deploy::{DeployMode, files_of};
-use swarmr_spec::config::Payload;
+use swarmr_spec::config::{Payload, RUN_LABEL};
 use swarmr_spec::file::FileKind;
 use swarmr_spec::parse::FileReference;
 use swarmr_spec::{ConfigSpec, Nanos};
@@ -22,8 +22,6 @@ use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::{Exit, Failure};
 
-/// The label with the name of the service that a config was created for.
-const OWNER: &str = "io.swarmr.run.service";
 /// The label with the file's path in the container.
 const TARGET: &str = "io.swarmr.run.target";
 /// A younger config may belong to a concurrent `run` that has not written its service yet.
@@ -64,7 +62,7 @@ pub(super) async fn store(
     if files.is_empty() {
         return Ok(Vec::new());
     }
-    let owned = list(context, format!("{OWNER}={service}")).await?;
+    let owned = list(context, format!("{RUN_LABEL}={service}")).await?;
     let mut stored = Vec::new();
     for file in files {
         let target = &file.option.target;
@@ -100,7 +98,7 @@ async fn create(
     file: &LocalFile,
     mode: DeployMode,
 ) -> Result<(String, String), Failure> {
-    let labels = [(OWNER, service), (TARGET, file.option.target.as_str())];
+    let labels = [(RUN_LABEL, service), (TARGET, file.option.target.as_str())];
     let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let spec = ConfigSpec {
         // A config's name has at most 64 characters.
@@ -140,10 +138,10 @@ pub(in crate::commands::service) async fn remove_unused_configs(
 }
 
 async fn remove_unused(context: &Context, owners: &[&str]) -> Result<(), Failure> {
-    let mut configs = list(context, OWNER.to_owned()).await?;
+    let mut configs = list(context, RUN_LABEL.to_owned()).await?;
     let now = context.now();
     configs.retain(|config| {
-        config.spec.labels.get(OWNER).is_some_and(|owner| {
+        config.spec.labels.get(RUN_LABEL).is_some_and(|owner| {
             owners.contains(&owner.as_str()) || now - config.meta.created_at >= MIN_ORPHAN_AGE
         })
     });
