@@ -91,6 +91,12 @@ impl FakeEngine {
         state.containers.last_mut().unwrap()["Config"]["Env"] = json!(env);
     }
 
+    /// Adds a label to the inspection of the container that was added last.
+    pub(crate) fn set_label(&self, key: &str, value: &str) {
+        let mut state = self.state.lock().unwrap();
+        state.containers.last_mut().unwrap()["Config"]["Labels"][key] = json!(value);
+    }
+
     /// Sets the log of every container. Each line is `TIME TEXT`.
     pub(crate) fn set_log(&self, lines: &[&str]) {
         let lines = lines.iter().map(|line| format!("{line}\n"));

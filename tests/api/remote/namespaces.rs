@@ -226,33 +226,40 @@ async fn even_admins_see_neither_secret_variables_nor_sandboxes() {
 }
 
 #[tokio::test]
-async fn viewers_do_not_see_the_arguments_of_processes_that_have_secrets() {
+async fn viewers_see_neither_the_variables_of_containers_nor_the_arguments_of_processes() {
     let cluster = Cluster::start().await;
-    let tasks = cluster.service("lab_web").await;
     let viewer = cluster.manager.client("viewer").await;
     let operator = cluster.manager.client("operator").await;
-    let command = async |client: &Client, container: &str| {
-        let list: Value = client
-            .get(&format!("/containers/{container}/top"))
-            .await
-            .unwrap();
-        list["Processes"][0][1].clone()
+    let member = cluster.client().await;
+    let get = async |client: &Client, container: &str, endpoint: &str| {
+        let path = format!("/containers/{container}/{endpoint}");
+        let found: Value = client.get(&path).await.unwrap();
+        found
     };
-    for (task, engine) in tasks
-        .into_iter()
-        .zip([&cluster.manager.engine, &cluster.worker_engine])
-    {
-        assert_eq!(
-            command(&viewer, &container(task)).await,
-            "serve --key canary"
-        );
-        let mut labels = cluster.labels(task);
-        labels[LABEL_SECRET_ENV] = json!("KEY");
-        let name = format!("lab_web.1.{task}.helper.0");
-        engine.add_container(&name, 1, &labels);
-        assert_eq!(command(&viewer, &name).await, "serve <redacted>");
-        assert_eq!(command(&operator, &name).await, "serve --key canary");
+    for (service, is_operator) in [("lab_web", false), ("team_web", true)] {
+        let [local, remote] = cluster.service(service).await;
+        for (task, engine) in [
+            (local, &cluster.manager.engine),
+            (remote, &cluster.worker_engine),
+        ] {
+            engine.set_env(&["KEY=canary"]);
+            engine.set_label("com.docker.swarm.service.name", service);
+            let id = container(task);
+            for (client, sees) in [(&viewer, false), (&operator, true), (&member, is_operator)] {
+                let value = if sees { "canary" } else { "<redacted>" };
+                let found = get(client, &id, "json").await;
+                assert_eq!(found["Config"]["Env"], json!([format!("KEY={value}")]));
+            }
+            for (client, line) in [
+                (&viewer, "serve <redacted>"),
+                (&operator, "serve --key canary"),
+            ] {
+                assert_eq!(get(client, &id, "top").await["Processes"][0][1], line);
+            }
+        }
     }
+    let list: Value = viewer.get("/containers/json").await.unwrap();
+    assert!(!list.to_string().contains("canary"), "{list}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! The permissions of each role, and their audit records.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hyper::Method;
@@ -338,11 +339,60 @@ async fn audit_log_records_allowed_and_denied_requests() {
     let why = denied["Refused"].as_str().unwrap();
     assert!(why.contains("needs the role operator"), "{why}");
     let uid = format!("uid:{}", nix::unistd::getuid());
-    let own = by(&uid);
+    let path = format!("/swarmr/v1/audit?by={uid}");
+    let own: Vec<Value> = admin.get(&path).await.unwrap();
     assert_eq!(
-        (&own["Action"], &own["From"]),
+        (&own[0]["Action"], &own[0]["From"]),
         (&json!("client create"), &json!("socket"))
     );
+}
+
+#[tokio::test]
+async fn a_command_in_a_container_is_recorded_at_each_level_and_needs_no_quorum() {
+    for is_newest_level in [false, true] {
+        let remote = RemoteManager::start().await;
+        let control = &remote.server.control;
+        if is_newest_level {
+            control.raise_level();
+        }
+        let spec = json!({"Name": "db", "TaskTemplate": {"ContainerSpec": {"Image": "a"}}});
+        let path = format!("/containers/{}/exec", remote.service(&spec).await);
+        let operator = remote.client("operator").await;
+        let admin = remote.client("admin").await;
+        let exec = json!({"Cmd": ["mysql", "-pcanary"], "Env": ["KEY=canary"]});
+
+        let no_quorum = &control.faults.no_quorum;
+        no_quorum.store(is_newest_level, Ordering::Relaxed);
+        let missing = http_request(&admin, "POST", "/containers/none/exec", &exec).await;
+        assert_eq!(missing.0, 404);
+        for client in [&operator, &admin] {
+            assert_eq!(http_request(client, "POST", &path, &exec).await.0, OK);
+        }
+        no_quorum.store(false, Ordering::Relaxed);
+
+        let recorded = async {
+            loop {
+                let mut records: Vec<Value> = admin.get("/swarmr/v1/audit").await.unwrap();
+                records.retain(|record| record["Action"] == "exec");
+                if records.len() >= 2 {
+                    return records;
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let records = timeout(WAIT_LIMIT, recorded).await.unwrap();
+        for (record, by) in records.iter().zip(["the-operator", "the-admin"]) {
+            let name = record["Name"].as_str().unwrap();
+            assert!(
+                name.starts_with("db.1.") && name.ends_with(": mysql"),
+                "{name}"
+            );
+            assert!(
+                record["By"] == by && record["Refused"].is_null(),
+                "{record}"
+            );
+        }
+    }
 }
 
 #[tokio::test]

@@ -84,6 +84,9 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         all.sort_by_key(|container| std::cmp::Reverse(created(container)));
         all.truncate(limit);
     }
+    for container in &mut all {
+        super::viewer::redact(api, container);
+    }
     let render = move |mut container: Value| {
         translation.apply(&mut container);
         super::redact::secret_command(&mut container);
@@ -130,6 +133,7 @@ async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation)
     for container in containers.as_array_mut().into_iter().flatten() {
         translation.apply(container);
         super::redact::secret_command(container);
+        super::viewer::redact(api, container);
     }
     reply::json(status, &containers)
 }

@@ -7,6 +7,8 @@ use swarmr_state::{State, Task};
 
 /// Number of hexadecimal digits in a full container ID.
 const ID_LENGTH: usize = 64;
+/// Number of digits of an ID that Docker's client prints.
+const SHORT_ID_LENGTH: usize = 12;
 
 /// The result of looking up a container name or ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +69,16 @@ pub(crate) fn find(state: &State, skipped: Option<NodeId>, reference: &str) -> C
 pub(super) fn has_container(task: &Task, id: &str) -> bool {
     let container_id = ContainerId::from(id);
     !id.is_empty() && containers(task).any(|it| *it == container_id)
+}
+
+/// Returns the task on a node that has the container with this full or short ID.
+pub(super) fn task_with_id<'a>(state: &'a State, node: NodeId, id: &str) -> Option<&'a Task> {
+    // A name such as `db` is hexadecimal too.
+    if id.len() < SHORT_ID_LENGTH {
+        return None;
+    }
+    let mut tasks = state.tasks_on(node).map(|task| &**task);
+    tasks.find(|task| containers(task).any(|it| it.starts_with(id)))
 }
 
 /// Returns the IDs of a task's containers, including those that were replaced by a restart in place.

@@ -1,11 +1,13 @@
 //! Container requests. They go to the local engine or, on a manager, to the node that runs the task.
 
+mod audit;
 mod guard;
 mod key_order;
 mod list;
 mod location;
 mod own;
 mod redact;
+mod viewer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,6 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
 use swarmr_http_server::upload::Upload;
-use swarmr_spec::remote::ClientRole;
 use tokio::time::timeout;
 
 use self::key_order::{KeyOrder, Ordered};
@@ -35,7 +36,6 @@ use self::location::{ContainerLocation, Found};
 use super::networks::{self, Catalog, Translation};
 use super::volumes;
 use crate::context::Api;
-use crate::engine::connect;
 use crate::{Body, HandlerResult};
 
 /// Deadline for an engine to list its containers or inspect one.
@@ -46,6 +46,22 @@ const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(30);
 /// Forwards a request that swarmr does not handle to the local engine, or to another node's if it
 /// refers to a task container there.
 pub(crate) async fn forward_to_engine(
+    api: &Api,
+    request: Request<Upload>,
+    version: ApiVersion,
+    path: &str,
+    body_check: BodyCheck,
+) -> HandlerResult {
+    let is_redacted =
+        api.caller.is_viewer_anywhere() && viewer::is_description(request.method(), path);
+    let response = forward(api, request, version, path, body_check).await?;
+    if is_redacted && response.status().is_success() {
+        return viewer::redact_response(api, response).await;
+    }
+    Ok(response)
+}
+
+async fn forward(
     api: &Api,
     request: Request<Upload>,
     version: ApiVersion,
@@ -81,13 +97,10 @@ pub(crate) async fn forward_to_engine(
     if let ("POST", ["containers", container, "exec"]) = (method.as_str(), parts.as_slice()) {
         api.control.wake_for_command(container).await;
     }
-    let response = authorized.send(&api.engine, version).await?;
+    let response = audit::send(api, &api.engine, api.here(), authorized, version).await?;
     match (method.as_str(), parts.as_slice()) {
         _ if !response.status().is_success() => Ok(response),
         ("GET", _) if is_inspection => inspection(api, &api.engine, response).await,
-        _ if body_check == BodyCheck::Processes => {
-            process_list(api, &api.engine, &decoded, response).await
-        }
         ("GET", _) if decoded.trim_matches('/') == "system/df" => {
             let mut usage = api.engine.parse(&api.engine.read_bytes(response).await?)?;
             redact::secret_commands_in_usage(&mut usage);
@@ -113,37 +126,6 @@ async fn inspection(api: &Api, engine: &Engine, response: Response<Body>) -> Han
     reply::ok(&Ordered(&container, &order))
 }
 
-/// Hides the arguments in the result of `containers/ID/top`, if the container has secrets that the
-/// caller may not read.
-async fn process_list(
-    api: &Api,
-    engine: &Engine,
-    path: &str,
-    response: Response<Body>,
-) -> HandlerResult {
-    let mut grants = api
-        .caller
-        .namespaces()
-        .into_iter()
-        .flat_map(|it| it.0.values());
-    if api.caller.role() >= ClientRole::Operator && grants.all(|role| *role >= ClientRole::Operator)
-    {
-        return Ok(response);
-    }
-    let mut list: redact::ProcessList = engine.parse(&engine.read_bytes(response).await?)?;
-    let container = path
-        .strip_prefix("containers/")
-        .and_then(|it| it.strip_suffix("/top"))
-        .unwrap_or(path);
-    let inspected =
-        guard::inspect(engine, &format!("/containers/{}/json", encode(container))).await?;
-    let sources = serde_json::from_value::<redact::SecretSources>(inspected);
-    if !sources.is_ok_and(|it| it.is_empty()) {
-        list.hide_arguments();
-    }
-    reply::ok(&list)
-}
-
 /// Connects to a port of a container on any node.
 pub(crate) async fn connect(
     api: &Api,
@@ -161,7 +143,7 @@ pub(crate) async fn connect(
     };
     let container = parts.get(1).map_or(container, String::as_str);
     let container = guard::container(api, &api.engine, request.headers(), container).await?;
-    connect::connect(&api.engine, &container, request).await
+    audit::connect(api, &container, request).await
 }
 
 /// Forwards a request to another node's engine, if that is allowed.
@@ -189,11 +171,11 @@ async fn forward_to_node(
     let path = remote.path.clone();
     let authorized =
         guard::authorize_request(api, &engine, request, version, path, body_check).await?;
-    let response = authorized.send(&engine, version);
+    let response = audit::send(api, &engine, Some(remote.node.id), authorized, version);
     let response = if engine_request.begins_at_once() {
         timeout(RESPONSE_START_DEADLINE, response)
             .await
-            .unwrap_or_else(|_| Err(engine.timeout_error(RESPONSE_START_DEADLINE)))?
+            .unwrap_or_else(|_| Err(engine.timeout_error(RESPONSE_START_DEADLINE).into()))?
     } else {
         response.await?
     };
@@ -203,9 +185,6 @@ async fn forward_to_node(
         }
         EngineRequest::Container { action: "json", .. } if response.status().is_success() => {
             inspection(api, &engine, response).await
-        }
-        EngineRequest::Container { action: "top", .. } if response.status().is_success() => {
-            process_list(api, &engine, &segments(&remote.path).join("/"), response).await
         }
         _ => Ok(response),
     }

@@ -1,12 +1,8 @@
-//! Removes the values of secrets from descriptions of containers and their processes.
+//! Removes the values of secrets from descriptions of containers, for every role.
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmr_spec::container::{LABEL_SECRET_ARGS, LABEL_SECRET_ENV};
-use swarmr_spec::nullable::nullable;
-use swarmr_spec::service::Labels;
-
-const REDACTED: &str = "<redacted>";
+use swarmr_spec::redact::REDACTED;
 
 /// Replaces the values of the variables that the agent took from secrets.
 pub(super) fn secret_variables(container: &mut Value) {
@@ -61,59 +57,6 @@ pub(super) fn secret_commands_in_usage(usage: &mut Value) {
     }
 }
 
-/// The parts of a container's inspection that show whether it was given secrets.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct SecretSources {
-    config: ContainerLabels,
-    #[serde(default, deserialize_with = "nullable")]
-    mounts: Vec<MountType>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ContainerLabels {
-    #[serde(default, deserialize_with = "nullable")]
-    labels: Labels,
-}
-
-#[derive(Deserialize)]
-struct MountType {
-    #[serde(rename = "Type", default)]
-    kind: String,
-}
-
-impl SecretSources {
-    /// Secret files and service account tokens are bind mounts.
-    pub(super) fn is_empty(&self) -> bool {
-        let labels = &self.config.labels;
-        !labels.contains_key(LABEL_SECRET_ENV)
-            && !labels.contains_key(LABEL_SECRET_ARGS)
-            && self.mounts.iter().all(|mount| mount.kind != "bind")
-    }
-}
-
-/// The result of `docker top`.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct ProcessList {
-    titles: Vec<String>,
-    #[serde(deserialize_with = "nullable")]
-    processes: Vec<Vec<String>>,
-}
-
-impl ProcessList {
-    /// Leaves only the program of each command line, which is the last column. A process can pass
-    /// any secret that it can read as an argument.
-    pub(super) fn hide_arguments(&mut self) {
-        for command in self.processes.iter_mut().filter_map(|it| it.last_mut()) {
-            if let Some((program, _)) = command.split_once(' ') {
-                *command = format!("{program} {REDACTED}");
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -165,19 +108,6 @@ mod tests {
         let mut usage = json!({"Containers": containers, "ContainerUsage": {"Items": containers}});
         secret_commands_in_usage(&mut usage);
         assert!(!usage.to_string().contains("hunter2"), "{usage}");
-    }
-
-    #[test]
-    fn variables_and_files_both_count_as_secrets() {
-        for (labels, mount, is_empty) in [
-            (json!(null), "volume", true),
-            (json!({LABEL_SECRET_ENV: "A"}), "volume", false),
-            (json!({}), "bind", false),
-        ] {
-            let container = json!({"Config": {"Labels": labels}, "Mounts": [{"Type": mount}]});
-            let sources: SecretSources = serde_json::from_value(container).unwrap();
-            assert_eq!(sources.is_empty(), is_empty);
-        }
     }
 
     #[test]

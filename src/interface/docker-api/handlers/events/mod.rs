@@ -107,13 +107,25 @@ fn visible<'a>(context: &RequestContext, event: &'a Event) -> Option<Cow<'a, Eve
 
 /// Returns whether the caller may see a message from an engine.
 fn may_see(context: &RequestContext, message: &SourceMessage) -> bool {
+    let is_limited = context.caller.namespaces().is_some();
+    let is_viewer = context.caller.is_viewer_anywhere();
     match message {
-        SourceMessage::Event { line, .. } if context.caller.namespaces().is_some() => {
-            let event = serde_json::from_slice::<Event>(line);
-            event.is_ok_and(|it| it.kind == "container" && visible(context, &it).is_some())
+        SourceMessage::Event { line, .. } if is_limited || is_viewer => {
+            serde_json::from_slice::<Event>(line).is_ok_and(|event| {
+                if is_viewer && has_command_line(&event) {
+                    return false;
+                }
+                !is_limited || (event.kind == "container" && visible(context, &event).is_some())
+            })
         }
         _ => true,
     }
+}
+
+/// Viewers do not get such an event even redacted, because an engine matches filters against the
+/// start of its command line.
+fn has_command_line(event: &Event) -> bool {
+    event.action.starts_with("exec_create") || event.action.starts_with("exec_start")
 }
 
 /// Returns the line that reports dropped events. Like the errors in Docker's other JSON streams, it
