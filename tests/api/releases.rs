@@ -50,3 +50,13 @@ async fn rollback_needs_each_image_on_a_node_or_in_the_registry() {
     server.control.holders.lock().unwrap().push((built, holder));
     assert_eq!(server.get(&check).await.json(), json!({"Problems": []}));
 }
+
+#[tokio::test]
+async fn an_empty_secret_of_a_stack_is_named() {
+    let server = Server::manager();
+    let secret = json!({"Name": "shop_mailer", "Labels": {}, "Data": ""});
+    let request = json!({"Stack": {"Secrets": [secret]}});
+    let response = server.post("/swarmr/v1/stacks/shop/plan", &request).await;
+    let message = response.expect(400).json()["message"].to_string();
+    assert!(message.contains("shop_mailer: got 0 bytes"), "{message}");
+}

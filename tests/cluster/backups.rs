@@ -15,7 +15,7 @@ use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
 use super::refusal::{command, refused, verify_all};
 use super::replicas::{now, stated_time};
 
-const PASSWORD: &str = "correct horse battery staple";
+pub(super) const PASSWORD: &str = "correct horse battery staple";
 /// Only `backup run` starts further backups under this schedule. The pause may take long on a busy
 /// machine.
 pub(super) const ON_REQUEST: &str = "to=offsite,schedule=@yearly,verify=@yearly,max-pause=20s";

@@ -57,6 +57,14 @@ impl Client {
         })
     }
 
+    /// Returns the same client for another port, such as that of Docker's API.
+    pub(super) fn on_port(&self, port: u16) -> Self {
+        Self {
+            address: SocketAddr::new(self.address.ip(), port),
+            ..self.clone()
+        }
+    }
+
     /// Returns the same client for the manager at `127.0.0.HOST`.
     pub(super) fn at(&self, host: u8) -> Self {
         let address = SocketAddr::from(([127, 0, 0, host], self.address.port()));

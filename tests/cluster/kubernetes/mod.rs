@@ -5,6 +5,7 @@ mod access;
 mod backups;
 mod bad_input;
 mod client;
+mod confidential;
 mod controllers;
 mod deletion;
 mod durability;
