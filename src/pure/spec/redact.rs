@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::config::{Payload, RUN_LABEL};
 use crate::extension::{ContainerOptions, HttpAction, TaskContainer, VariableValue};
+use crate::file::SHIPPED_LABEL;
 use crate::mount_options::OptionGroup;
 use crate::service::{Labels, STACK_LABEL};
 use crate::{ConfigSpec, ContainerSpec, ServiceSpec};
@@ -19,7 +20,7 @@ pub const REDACTED: &str = "<redacted>";
 
 /// The labels of the configs that hold a project's files. Earlier releases gave a shipped file only
 /// that of its stack, and any config of a stack can contain the values of variables.
-const PROJECT_FILE_LABELS: [&str; 3] = ["io.swarmr.shipped", STACK_LABEL, RUN_LABEL];
+const PROJECT_FILE_LABELS: [&str; 3] = [SHIPPED_LABEL, STACK_LABEL, RUN_LABEL];
 
 impl ServiceSpec {
     pub fn redact(&mut self) {
