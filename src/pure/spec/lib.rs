@@ -60,6 +60,7 @@ pub mod selector;
 pub mod semantics;
 pub mod service;
 pub mod shell;
+pub mod slot;
 pub mod subnet6;
 pub mod summary;
 pub mod taint;

@@ -208,9 +208,12 @@ impl State {
         index: u64,
         at: Timestamp,
         id: ServiceId,
-        rollback_request: Rollback<'_>,
+        mut rollback_request: Rollback<'_>,
     ) -> Applied {
         let service = self.require_service(id)?.clone();
+        if self.supports(Feature::AdoptedVolumes) {
+            keep_slots(&service, &mut rollback_request.to, index);
+        }
         // The old spec's networks and files may have been removed, which makes the rollback
         // impossible.
         self.check_networks(&rollback_request.to.spec)?;
@@ -260,6 +263,19 @@ impl State {
         self.put_service(index, service);
         self.drop_unused_specs(id);
         Ok(Reply::Written { version: index })
+    }
+}
+
+/// Gives the target of a rollback the volumes and host names that the service has taken over since. That
+/// makes it a spec that no older task has.
+fn keep_slots(service: &Service, to: &mut Previous, index: u64) {
+    if let Some(spec) = to.spec.with_slots_of(&service.spec) {
+        to.spec_version = if service.is_redeployed_by(&spec) {
+            index
+        } else {
+            service.spec_version
+        };
+        to.spec = Arc::new(spec);
     }
 }
 

@@ -78,6 +78,10 @@ features! {
             until_then: "An operator's `backup run` counts as an admin's.";
         /// Access to a container has its own kind of audit record.
         AccessRecords;
+        AdoptedVolumes =>
+            "[Taking over the anonymous volumes of running tasks](stacks.md#data-and-host-names)",
+            nodes: "Those that run the tasks",
+            until_then: "`swarmr deploy` refuses to replace a task that has data in one.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A binding records that its node has taken it over.
