@@ -176,6 +176,9 @@ impl Attacker {
             Request::MemberId => ControlRequest::MemberId,
             Request::StateDigest => ControlRequest::StateDigest { index: 1 },
             Request::Diverged => ControlRequest::Diverged,
+            Request::Slots => ControlRequest::Slots(Box::new(
+                swarmr_protocol::slot::SlotRequest::Container("web.1".to_owned()),
+            )),
             Request::InspectRelease => ControlRequest::InspectRelease(
                 swarmr_protocol::release::ReleaseQuery::Exits(Vec::new()),
             ),

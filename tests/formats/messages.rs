@@ -23,6 +23,9 @@ use swarmr_protocol::release::{
     PortClaim, PortConflict, PortHolder, PortPurpose, ReleaseFacts, ReleaseQuery, RouteRequest,
 };
 use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::slot::{
+    Adoption, AnonymousVolume, ContainerData, ImagePull, SlotRequest, SlotResponse,
+};
 use swarmr_protocol::upgrade::{
     ArtifactChunk, ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact,
     UpgradeOrder, UpgradePhase, UpgradeProgress, UpgradeReport, UpgradeStep,
@@ -187,6 +190,20 @@ fn call_format_is_compatible_with_releases() {
         ControlRequest::MemberId,
         ControlRequest::StateDigest { index: 12 },
         ControlRequest::Diverged,
+        ControlRequest::Slots(Box::new(SlotRequest::ImageVolumes {
+            reference: text("db:2"),
+            pull: Some(ImagePull {
+                service: ServiceId::from_bits(1),
+                login: None,
+                policy: None,
+            }),
+        })),
+        ControlRequest::Slots(Box::new(SlotRequest::Container(text("c0ffee")))),
+        ControlRequest::Slots(Box::new(SlotRequest::Adopt(Adoption {
+            from: text("0a1b"),
+            to: text("db-data-9e41b7-1"),
+            labels: [(text("tier"), text("data"))].into(),
+        }))),
         ControlRequest::InspectRelease(ReleaseQuery::Exits(vec![task_id])),
         ControlRequest::InspectRelease(ReleaseQuery::Response {
             task: task_id,
@@ -325,6 +342,20 @@ fn call_format_is_compatible_with_releases() {
         ControlResponse::Moves(vec![manager()]),
         ControlResponse::MemberId(Some(12)),
         ControlResponse::StateDigest(Some(7)),
+        ControlResponse::Slots(SlotResponse::ImageVolumes(vec![text("/data")])),
+        ControlResponse::Slots(SlotResponse::NoImage),
+        ControlResponse::Slots(SlotResponse::Pulling),
+        ControlResponse::Slots(SlotResponse::PullFailed(text("not found"))),
+        ControlResponse::Slots(SlotResponse::Container(Some(ContainerData {
+            hostname: text("c0ffee"),
+            image_volumes: vec![text("/data")],
+            anonymous_volumes: vec![AnonymousVolume {
+                name: text("0a1b"),
+                path: text("/data"),
+                is_empty: true,
+            }],
+        }))),
+        ControlResponse::Slots(SlotResponse::Adopted),
         ControlResponse::ReleaseFacts(ReleaseFacts::Pending),
         ControlResponse::ReleaseFacts(ReleaseFacts::Exited(vec![task_id])),
         ControlResponse::ReleaseFacts(ReleaseFacts::Status(500)),

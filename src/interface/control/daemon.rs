@@ -17,6 +17,7 @@ use swarmr_protocol::image::copies::StrandedImage;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
+use swarmr_protocol::slot::{SlotRequest, SlotResponse};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
@@ -198,6 +199,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
 
     /// Returns the operations on built images.
     fn built_images(&self) -> &dyn ImageControl {
+        &Defaults
+    }
+
+    /// Returns the requests with which a release keeps the data of slots.
+    fn slots(&self) -> &dyn SlotControl {
         &Defaults
     }
 
@@ -436,6 +442,19 @@ pub trait ImageControl: Send + Sync {
     }
 }
 
+/// Asks nodes about images and containers, and has them adopt anonymous volumes.
+#[async_trait]
+pub trait SlotControl: Send + Sync {
+    /// A node of an older release refuses every request.
+    async fn ask(
+        &self,
+        _node: &Node,
+        _request: SlotRequest,
+    ) -> Result<SlotResponse, NodeRequestError> {
+        Err(NodeRequestError::new("this daemon has no agent"))
+    }
+}
+
 /// Records and reports this node's own problems.
 pub trait ConditionControl: Send + Sync {
     /// Records the outcome of an attempt of a background activity. An error is a problem of this node
@@ -452,6 +471,8 @@ pub trait ConditionControl: Send + Sync {
 struct Defaults;
 
 impl ImageControl for Defaults {}
+
+impl SlotControl for Defaults {}
 
 impl ConditionControl for Defaults {}
 

@@ -77,6 +77,7 @@ pub(crate) async fn answer(
         ControlRequest::Ping
         | ControlRequest::PruneImages { .. }
         | ControlRequest::PrepareBuild { .. }
+        | ControlRequest::Slots(_)
         | ControlRequest::CopyImage { .. }
         | ControlRequest::HandOverImages
         | ControlRequest::Upgrade(_)

@@ -7,8 +7,10 @@ use bollard::models::{
     ContainerSummaryStateEnum, EventMessage, GenericResourcesInner, HealthStatusEnum, SystemInfo,
 };
 use swarmr_runtime::{
-    ContainerView, EventKind, Health, LABEL_TASK, ListedContainer, Phase, RuntimeEvent,
+    ContainerSetup, ContainerView, EngineVolume, EventKind, Health, LABEL_TASK, ListedContainer,
+    Phase, RuntimeEvent,
 };
+use swarmr_spec::Timestamp;
 use swarmr_spec::generic::GenericResource;
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::host_network::HostNetwork;
@@ -19,6 +21,7 @@ use swarmr_state::objects::node::NodeDescription;
 const DEFAULT_HEALTH_RETRIES: i64 = 3;
 
 pub(crate) fn view(found: ContainerInspectResponse) -> ContainerView {
+    let setup = Box::new(setup(&found));
     let state = found.state.unwrap_or_default();
     let networks = found
         .network_settings
@@ -47,6 +50,32 @@ pub(crate) fn view(found: ContainerInspectResponse) -> ContainerView {
         pid: state.pid.unwrap_or_default(),
         phase: phase(state, retries.unwrap_or(DEFAULT_HEALTH_RETRIES)),
         addresses,
+        setup,
+    }
+}
+
+fn setup(found: &ContainerInspectResponse) -> ContainerSetup {
+    let config = found.config.as_ref();
+    let requested = found.host_config.iter().flat_map(|it| &it.mounts).flatten();
+    let named: Vec<&String> = requested.flat_map(|mount| &mount.source).collect();
+    let anonymous = found.mounts.iter().flatten().filter_map(|mount| {
+        let name = mount.name.as_ref().filter(|name| !named.contains(name))?;
+        let path = mount.destination.clone()?;
+        let volume = EngineVolume::local(name);
+        volume.is_anonymous().then_some((path, volume.name))
+    });
+    let started_at = found.state.as_ref().and_then(|it| it.started_at.as_deref());
+    let time = |text: Option<&str>| -> Timestamp {
+        text.and_then(|it| it.parse().ok()).unwrap_or_default()
+    };
+    ContainerSetup {
+        hostname: config
+            .and_then(|it| it.hostname.clone())
+            .unwrap_or_default(),
+        image_volumes: config.and_then(|it| it.volumes.clone()).unwrap_or_default(),
+        anonymous_volumes: anonymous.collect(),
+        created_at: time(found.created.as_deref()),
+        started_at: time(started_at),
     }
 }
 

@@ -399,6 +399,19 @@ pub struct ContainerView {
     pub pid: i64,
     /// Its addresses, by network name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
+    pub setup: Box<ContainerSetup>,
+}
+
+/// What the engine has given a container, and when.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerSetup {
+    pub hostname: String,
+    /// The paths that its image declares with `VOLUME`.
+    pub image_volumes: Vec<String>,
+    /// The names of the volumes that are removed with it, by their paths.
+    pub anonymous_volumes: BTreeMap<String, String>,
+    pub created_at: Timestamp,
+    pub started_at: Timestamp,
 }
 
 /// The circumstances of a container's exit.

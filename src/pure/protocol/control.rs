@@ -13,6 +13,7 @@ use crate::image::copies::StrandedImage;
 use crate::image::{HeldImage, NeededImages};
 use crate::logs::{LogFilter, RetainedLog};
 use crate::release::{ReleaseFacts, ReleaseQuery};
+use crate::slot::{SlotRequest, SlotResponse};
 use crate::upgrade::{ArtifactChunk, UpgradeReport, UpgradeStep};
 use crate::volume::{DeletionRequest, HeldVolume};
 
@@ -121,6 +122,8 @@ pub enum ControlRequest {
     StateDigest { index: u64 },
     /// From the leader to a manager: its state differs from the majority's.
     Diverged,
+    /// From a manager to a node: tell or do what a release needs to keep the data of slots.
+    Slots(Box<SlotRequest>),
     /// From the leader to any node: report a fact that the verdict on a release depends on.
     InspectRelease(ReleaseQuery),
 }
@@ -175,6 +178,7 @@ pub enum ControlResponse {
     Moves(Vec<ManagerAddr>),
     MemberId(Option<u64>),
     StateDigest(Option<u64>),
+    Slots(SlotResponse),
     ReleaseFacts(ReleaseFacts),
 }
 

@@ -29,6 +29,7 @@ pub mod reconnect;
 pub mod release;
 pub mod replica;
 pub mod session;
+pub mod slot;
 pub mod status;
 pub mod upgrade;
 pub mod volume;

@@ -1,6 +1,7 @@
 //! The [`Agent`] handle, through which the daemon delivers assignments and reads status.
 
 mod release;
+mod slots;
 mod start;
 
 use std::collections::BTreeSet;
@@ -30,7 +31,9 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::images::{CollectError, CopyError, ImageArchives, ImageCollector, ImageCopier, Images};
+use crate::images::{
+    CollectError, CopyError, ImageArchives, ImageCollector, ImageCopier, ImageInspector, Images,
+};
 use crate::logs::RetainedLogs;
 use crate::monitor;
 use crate::network::desired::{Paths, restrict_to_host};
@@ -87,6 +90,7 @@ pub struct Agent {
     images: Option<Arc<Images>>,
     collector: Option<Arc<ImageCollector>>,
     copier: Option<Arc<ImageCopier>>,
+    inspector: ImageInspector,
     logs: Arc<RetainedLogs>,
     volumes: Arc<Volumes>,
     meter: Arc<Meter>,

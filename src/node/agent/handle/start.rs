@@ -19,7 +19,7 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::{mpsc, watch};
 
 use super::{Agent, Group, Outputs};
-use crate::images::{ImageCollector, ImageCopier, ImageSharing, Images};
+use crate::images::{ImageCollector, ImageCopier, ImageInspector, ImageSharing, Images};
 use crate::logs::RetainedLogs;
 use crate::monitor;
 use crate::monitor::engine::EngineMonitor;
@@ -171,6 +171,7 @@ impl Agent {
             config.state_dir.join("agent"),
             work.stop.clone(),
         ));
+        logs.keep_volumes_with(&volumes);
         volumes.connect_snapshots(driver.clone(), assignment.subscribe());
         if let Some(known) = &known {
             volumes.assign_copies(known.volume_retention, &known.volumes);
@@ -209,6 +210,8 @@ impl Agent {
         let copier = copier.map(|(images, collector)| {
             Arc::new(ImageCopier::new(images, collector, work.stop.clone()))
         });
+        let fetcher = parts.supervisor.shared.image_fetcher();
+        let inspector = ImageInspector::new(fetcher, work.stop.clone());
         let standalone = parts.standalone.clone();
         let meter = Arc::new(Meter::new(
             config.clock.clone(),
@@ -266,6 +269,7 @@ impl Agent {
             images,
             collector,
             copier,
+            inspector,
             logs,
             volumes,
             meter,

@@ -1,46 +1,21 @@
 //! Receives the images that a manager wants this node to keep, although no task here needs them yet.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::Mutex;
 use swarmr_protocol::image::ImageHolder;
 use swarmr_protocol::image::copies::select_source;
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::{NodeId, build, image};
-use tokio::sync::watch;
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::in_flight::{CopyError, InFlight};
 use super::{ImageCollector, Images};
-
-const COPIES_MAX: usize = 32;
-const COPY_DEADLINE: Duration = Duration::from_secs(30 * 60);
-
-/// `None` until a copy has ended.
-type Outcome = Option<Result<(), CopyError>>;
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CopyError {
-    #[error("it cannot reach a node that has the image")]
-    NoSource,
-    #[error("its disk is too full")]
-    NoSpace,
-    #[error("it is already receiving {COPIES_MAX} images")]
-    Busy,
-    #[error("the transfer did not finish")]
-    Unfinished,
-    #[error(transparent)]
-    Engine(#[from] RuntimeError),
-}
 
 #[derive(Debug)]
 pub(crate) struct ImageCopier {
     images: Arc<Images>,
     collector: Arc<ImageCollector>,
-    stop: CancellationToken,
-    running: Mutex<BTreeMap<String, watch::Receiver<Outcome>>>,
+    copies: InFlight,
 }
 
 impl ImageCopier {
@@ -52,8 +27,7 @@ impl ImageCopier {
         Self {
             images,
             collector,
-            stop,
-            running: Mutex::default(),
+            copies: InFlight::new(stop),
         }
     }
 
@@ -65,34 +39,9 @@ impl ImageCopier {
         from: Vec<NodeId>,
         is_required: bool,
     ) -> Result<(), CopyError> {
-        let mut outcome = self.start(reference.to_owned(), from, is_required)?;
-        let ended = outcome.wait_for(Option::is_some).await;
-        let result = ended.ok().and_then(|it| it.clone());
-        result.unwrap_or(Err(CopyError::Unfinished))
-    }
-
-    fn start(
-        self: &Arc<Self>,
-        reference: String,
-        from: Vec<NodeId>,
-        is_required: bool,
-    ) -> Result<watch::Receiver<Outcome>, CopyError> {
-        let mut running = self.running.lock();
-        running.retain(|_, outcome| outcome.has_changed().is_ok() && outcome.borrow().is_none());
-        if let Some(outcome) = running.get(&reference) {
-            return Ok(outcome.clone());
-        }
-        if running.len() >= COPIES_MAX {
-            return Err(CopyError::Busy);
-        }
-        let (sender, outcome) = watch::channel(None);
-        running.insert(reference.clone(), outcome.clone());
-        let copier = self.clone();
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
-            let copying = Box::pin(copier.receive(&reference, from, is_required));
-            sender.send_replace(timeout(COPY_DEADLINE, copying).await.ok());
-        }));
-        Ok(outcome)
+        let (copier, image) = (self.clone(), reference.to_owned());
+        let copying = Box::pin(async move { copier.receive(&image, from, is_required).await });
+        self.copies.run(reference, copying).await
     }
 
     async fn receive(

@@ -8,6 +8,7 @@
 //! `tar` (pure), and `layer_cache` caches the layers, so that a node that has received one can pass it
 //! on. `copy` receives the images that a manager wants on a second node, and `collect` removes the
 //! images and the build cache that are no longer needed. `backup` writes and loads whole archives.
+//! `inspect` reads an image's volumes for a release. Its pulls and the copies run in `in_flight`.
 //!
 //! Any node of the cluster may request any image, because a worker does not know other nodes'
 //! assignments.
@@ -23,6 +24,8 @@ mod fetch;
 mod fetcher;
 pub(crate) mod fuzzing;
 mod hashing_writer;
+mod in_flight;
+mod inspect;
 mod keyed_lock;
 mod layer_cache;
 mod lease;
@@ -62,9 +65,10 @@ use self::records::Records;
 pub use backup::ImageArchives;
 pub use collect::CollectError;
 pub(crate) use collect::ImageCollector;
-pub use copy::CopyError;
 pub(crate) use copy::ImageCopier;
 pub(crate) use fetcher::ImageFetcher;
+pub use in_flight::CopyError;
+pub(crate) use inspect::ImageInspector;
 pub(crate) use obtain::{DesiredImage, ObtainedImage};
 
 /// Interval between evictions from the layer cache.

@@ -1,5 +1,6 @@
 //! The logs of removed containers. The engine deletes a log with its container, so the agent removes
-//! containers only through [`RetainedLogs::remove_container`], which copies the log first.
+//! containers only through [`RetainedLogs::remove_container`], which copies the log first, and has a
+//! [`VolumeKeeper`] set the data of anonymous volumes aside.
 //!
 //! A log is stored in parts, one file each: a line of JSON that describes the part, and then its entries.
 //! `index` (pure) decides which parts are deleted.
@@ -12,9 +13,10 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::{BufMut as _, Bytes};
 use futures::TryStreamExt as _;
 use parking_lot::{Mutex, MutexGuard};
@@ -22,8 +24,8 @@ use serde::{Deserialize, Serialize};
 use swarmr_io::clock::Clock;
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 use swarmr_runtime::{
-    ContainerView, LABEL_NAMESPACE, LABEL_REVISION, LABEL_TASK, LogEntry, Phase, Runtime,
-    RuntimeError,
+    ContainerSetup, ContainerView, LABEL_NAMESPACE, LABEL_REVISION, LABEL_TASK, LogEntry, Phase,
+    Runtime, RuntimeError,
 };
 use swarmr_spec::container::{LABEL_CONTAINER, LABEL_SANDBOX};
 use swarmr_spec::service::STACK_LABEL;
@@ -55,6 +57,14 @@ pub(crate) struct RetainedLogs {
     statuses: Arc<TaskStatusTable>,
     store: Arc<LogStore>,
     copies: Semaphore,
+    /// Set once the volumes exist, which remove containers too.
+    keeper: OnceLock<Weak<dyn VolumeKeeper>>,
+}
+
+#[async_trait]
+pub(crate) trait VolumeKeeper: Send + Sync + 'static {
+    /// Takes the data that is worth keeping out of the anonymous volumes of a container that has exited.
+    async fn keep(&self, owner: &LogOwner, setup: &ContainerSetup) -> Result<(), RuntimeError>;
 }
 
 /// The files. All methods perform blocking I/O.
@@ -97,7 +107,13 @@ impl RetainedLogs {
                 index: OnceLock::new(),
             }),
             copies: Semaphore::new(CONCURRENT_COPIES),
+            keeper: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn keep_volumes_with(&self, keeper: &Arc<impl VolumeKeeper>) {
+        let keeper: Arc<dyn VolumeKeeper> = keeper.clone();
+        self.keeper.get_or_init(|| Arc::downgrade(&keeper));
     }
 
     pub(crate) const fn runtime(&self) -> &Arc<dyn Runtime> {
@@ -123,7 +139,7 @@ impl RetainedLogs {
             }
         }
         let failure = self.failure_of(&owner, &view.phase).await;
-        if self.statuses.is_forgotten(owner.task) {
+        if self.statuses.is_forgotten(owner.task) || !self.release_volumes(&owner, &view).await? {
             self.runtime.remove_keeping_volumes(container).await?;
         } else {
             self.runtime.remove(container).await?;
@@ -135,6 +151,30 @@ impl RetainedLogs {
             tracing::warn!(container, %error, "cannot retain the reason of a failure");
         }
         Ok(())
+    }
+
+    /// Returns whether the engine may delete the container's anonymous volumes.
+    async fn release_volumes(
+        &self,
+        owner: &LogOwner,
+        view: &ContainerView,
+    ) -> Result<bool, RuntimeError> {
+        let keeper = self.keeper.get().and_then(Weak::upgrade);
+        let Some(keeper) = keeper.filter(|_| matches!(view.phase, Phase::Exited { .. })) else {
+            return Ok(true);
+        };
+        match keeper.keep(owner, &view.setup).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_passing() => Err(error),
+            Err(error) => {
+                tracing::warn!(
+                    container = view.id,
+                    %error,
+                    "cannot move anonymous volumes to the deleted ones; they stay in the engine"
+                );
+                Ok(false)
+            }
+        }
     }
 
     /// Returns when and why a container or its task has failed.

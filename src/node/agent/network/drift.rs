@@ -338,6 +338,7 @@ mod tests {
             phase,
             pid: 1,
             addresses: BTreeMap::from([(name.clone(), address)]),
+            setup: Box::default(),
         };
         let others = task.attachments.len() - 1;
         let running = Phase::Running(Health::Unchecked);

@@ -149,7 +149,7 @@ impl Volumes {
         Ok(Some(self.manifest(volume, reason).await))
     }
 
-    async fn manifest(&self, volume: &EngineVolume, reason: DeletionReason) -> Manifest {
+    pub(super) async fn manifest(&self, volume: &EngineVolume, reason: DeletionReason) -> Manifest {
         let size = sizes(vec![Some(volume.mountpoint.clone())])
             .await
             .pop()
@@ -166,6 +166,7 @@ impl Volumes {
             },
             labels: volume.labels.clone(),
             options: volume.options.clone(),
+            is_anonymous: false,
         }
     }
 
@@ -388,13 +389,13 @@ impl Volumes {
         .await
     }
 
-    fn trash_changed(&self) {
+    pub(super) fn trash_changed(&self) {
         self.report_changed.notify_one();
         self.sweep_due.notify_one();
     }
 
     /// Runs `work` on a blocking thread, with exclusive access to the trash.
-    async fn with_trash<T: Send + 'static>(
+    pub(super) async fn with_trash<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Trash) -> io::Result<T> + Send + 'static,
     ) -> Result<T, RuntimeError> {
@@ -419,7 +420,11 @@ impl Volumes {
 
 /// Moves `root` to the trash. Returns `None` if the disk is too full even for that, in which case the
 /// data counts as evicted: a removal must always be able to free space.
-fn move_to_trash(trash: &mut Trash, manifest: Manifest, root: &Path) -> io::Result<Option<Entry>> {
+pub(super) fn move_to_trash(
+    trash: &mut Trash,
+    manifest: Manifest,
+    root: &Path,
+) -> io::Result<Option<Entry>> {
     match trash.add(manifest.clone(), |data| fs::rename(root, data)) {
         Err(error) if error.kind() == ErrorKind::StorageFull => {
             trash.record_eviction(manifest.volume);
@@ -436,7 +441,7 @@ fn no_such_entry(id: &str) -> io::Error {
     )
 }
 
-async fn run_blocking<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, RuntimeError> {
     let result = spawn_blocking(work)

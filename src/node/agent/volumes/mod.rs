@@ -1,6 +1,7 @@
 //! This node's named volumes.
 //!
 //! `catalog` lists and reports them, and `deletion` removes them by way of the `trash`.
+//! `anonymous` saves the data of volumes that would end with their container.
 //! To move a volume, `receive` on the target node pulls the data from `send` on the source node: in a
 //! live pass while the tasks run, and a final pass after they have stopped. Each pass consists of one
 //! or more rounds of incremental copying.
@@ -10,6 +11,7 @@
 //! overwritten, and `claims` keeps conflicting operations apart. The file operations are in the
 //! `volume` crate, which `blocking` connects to async streams.
 
+mod anonymous;
 mod archive;
 mod backup;
 mod backup_restore;

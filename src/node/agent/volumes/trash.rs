@@ -22,6 +22,8 @@ const DATA: &str = "_data";
 const REPORTED_MAX: usize = 1_000;
 /// The most evictions that a node reports. It only has to cover the time between two reports.
 const EVICTED_MAX: usize = 100;
+/// The most entries of one slot's anonymous volume. A task that keeps crashing leaves one each time.
+const ANONYMOUS_MAX: usize = 5;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -29,6 +31,9 @@ pub(super) struct Manifest {
     /// The labels and driver options with which the volume is created again.
     pub(super) labels: BTreeMap<String, String>,
     pub(super) options: BTreeMap<String, String>,
+    /// Whether it is the data of an anonymous volume, which has ended with its container.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_anonymous: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -205,6 +210,19 @@ impl Trash {
         Ok(())
     }
 
+    /// Removes an anonymous volume of this name if there are too many. The newest stays, and so do the
+    /// largest and then the oldest, because the tasks after a crash have started empty.
+    pub(super) fn limit_anonymous(&mut self, name: &str) -> io::Result<()> {
+        let is_match = |it: &&Entry| it.manifest.is_anonymous && it.manifest.volume.name == name;
+        let earlier = Vec::from_iter(self.entries.iter().filter(is_match).rev().skip(1));
+        if earlier.len() < ANONYMOUS_MAX {
+            return Ok(());
+        }
+        let size = |it: &&Entry| it.manifest.volume.size.unwrap_or(u64::MAX);
+        let smallest = earlier.into_iter().min_by_key(size).cloned();
+        smallest.map_or(Ok(()), |entry| self.remove(&entry))
+    }
+
     /// Records that a volume's data was deleted before its retention had passed.
     pub(super) fn record_eviction(&mut self, volume: DeletedVolume) {
         tracing::warn!(
@@ -297,6 +315,22 @@ mod tests {
     /// A manifest as format level 4 writes it.
     const STORED: &str = r#"{"volume": {"id": "kept", "name": "rows", "namespace": {"name": "default", "created_at": null},
         "deleted_at": "2026-01-02T03:04:05Z", "reason": "removed", "size": 5}, "labels": {}, "options": {}}"#;
+
+    #[test]
+    fn a_crash_loop_does_not_displace_the_first_anonymous_volume() {
+        let root = tempfile::tempdir().unwrap();
+        let mut trash = Trash::open(root.path().join("volumes")).unwrap();
+        for number in 0..9 {
+            let mut manifest: Manifest = serde_json::from_str(STORED).unwrap();
+            manifest.volume.id = number.to_string();
+            manifest.volume.size = Some(if number == 6 { 100 } else { 5 });
+            manifest.is_anonymous = number > 0;
+            trash.add(manifest, |data| fs::create_dir(data)).unwrap();
+            trash.limit_anonymous("rows").unwrap();
+        }
+        let kept = trash.report().retained.into_iter().map(|it| it.id);
+        assert_eq!(Vec::from_iter(kept), ["0", "1", "2", "3", "6", "8"]);
+    }
 
     #[test]
     fn only_unfinished_entries_are_garbage() {

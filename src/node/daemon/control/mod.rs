@@ -20,7 +20,7 @@ use swarmr_control::compute;
 use swarmr_control::daemon::NodeRequestError;
 use swarmr_control::daemon::{
     ConditionControl, Control, ImageControl, InitRequest, JoinRequest, LifecycleError,
-    RestoreRequest, StandaloneControl,
+    RestoreRequest, SlotControl, StandaloneControl,
 };
 use swarmr_control::node_metrics::NodeMetrics;
 use swarmr_io::http::Target;
@@ -32,6 +32,7 @@ use swarmr_protocol::image::copies::StrandedImage;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
+use swarmr_protocol::slot::{SlotRequest, SlotResponse};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
@@ -340,6 +341,10 @@ impl Control for Daemon {
         }
     }
 
+    fn slots(&self) -> &dyn SlotControl {
+        self
+    }
+
     fn built_images(&self) -> &dyn ImageControl {
         self
     }
@@ -577,6 +582,18 @@ impl ImageControl for Daemon {
         let local_node = self.local_node().map_err(NodeRequestError::new)?;
         let stranded = local_node.hand_over_images(node).await;
         stranded.map_err(NodeRequestError::new)
+    }
+}
+
+#[async_trait]
+impl SlotControl for Daemon {
+    async fn ask(
+        &self,
+        node: &swarmr_state::Node,
+        request: SlotRequest,
+    ) -> Result<SlotResponse, NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        nodes::slots(&local_node, node, request).await
     }
 }
 

@@ -14,6 +14,7 @@ use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::HeldImage;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
+use swarmr_protocol::slot::{SlotRequest, SlotResponse};
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, DeletionRequest, HeldVolume};
 use swarmr_spec::NodeId;
 use swarmr_state::{Node as ClusterNode, State};
@@ -30,6 +31,8 @@ const MISSING_PATHS_TIMEOUT: Duration = Duration::from_secs(2);
 const LOAD_HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 const REMOVE_IMAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const PRUNE_IMAGES_TIMEOUT: Duration = Duration::from_secs(300);
+/// Longer than a node waits for a pull before it answers.
+const SLOTS_TIMEOUT: Duration = Duration::from_secs(20);
 const LIST_LOGS_TIMEOUT: Duration = Duration::from_secs(4);
 const READ_LOG_TIMEOUT: Duration = Duration::from_secs(9);
 /// Deadline for another node to list its volumes and compute their sizes.
@@ -171,6 +174,22 @@ pub(super) async fn prepare_build(local_node: &Node, node: &ClusterNode, name: &
     // A node of an older release refuses this.
     if let Err(error) = request(local_node, node, &control_request, PRUNE_IMAGES_TIMEOUT).await {
         tracing::info!(node = %node.id, %error, "cannot make room for a build");
+    }
+}
+
+pub(super) async fn slots(
+    local_node: &Node,
+    node: &ClusterNode,
+    slot_request: SlotRequest,
+) -> Result<SlotResponse, NodeRequestError> {
+    if node.id == local_node.id {
+        let response = local_node.agent.serve_slots(slot_request).await;
+        return response.map_err(NodeRequestError::new);
+    }
+    let control_request = ControlRequest::Slots(Box::new(slot_request));
+    match request(local_node, node, &control_request, SLOTS_TIMEOUT).await? {
+        ControlResponse::Slots(response) => Ok(response),
+        other => Err(NodeRequestError::new(unexpected(&other))),
     }
 }
 

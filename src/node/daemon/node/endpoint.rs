@@ -320,6 +320,10 @@ impl Node {
                 let handled = self.agent.volume_service().handle_deletion(request).await;
                 to_response(handled)
             }
+            (_, ControlRequest::Slots(request)) => respond(
+                Box::pin(self.agent.serve_slots(*request)).await,
+                ControlResponse::Slots,
+            ),
             (_, ControlRequest::Missing { paths }) => {
                 ControlResponse::Missing(self.agent.missing_paths(paths).await)
             }

@@ -117,7 +117,7 @@ impl Runtime for FakeRuntime {
         Ok(found.then(|| ImageConfig {
             id: format!("fake://{image}"),
             user: Some(user.to_owned()),
-            volumes: Vec::new(),
+            volumes: super::state::image_volumes(image),
         }))
     }
 
@@ -135,7 +135,11 @@ impl Runtime for FakeRuntime {
         for mount in desired.spec.mounts.iter().filter(|it| it.is_named_volume()) {
             self.inner.volumes.create(&EngineVolume::of_mount(mount))?;
         }
-        self.change(|state| state.create(desired))
+        let id = self.change(|state| state.create(desired))?;
+        for name in self.anonymous_volumes(&id) {
+            self.inner.volumes.create(&EngineVolume::local(&name))?;
+        }
+        Ok(id)
     }
 
     async fn start(&self, container: &str) -> Result<(), RuntimeError> {
@@ -203,6 +207,14 @@ impl Runtime for FakeRuntime {
     }
 
     async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
+        let anonymous = self.anonymous_volumes(container);
+        self.remove_keeping_volumes(container).await?;
+        anonymous
+            .iter()
+            .try_for_each(|name| self.inner.volumes.remove(name))
+    }
+
+    async fn remove_keeping_volumes(&self, container: &str) -> Result<(), RuntimeError> {
         self.wait_until_available().await?;
         let found = lock(&self.inner.state)
             .find(container)
@@ -216,11 +228,6 @@ impl Runtime for FakeRuntime {
         self.change(|state| state.containers.remove(&found.id));
         self.emit(&found.id, found.task(), EventKind::Removed);
         Ok(())
-    }
-
-    /// Fake containers have no anonymous volumes.
-    async fn remove_keeping_volumes(&self, container: &str) -> Result<(), RuntimeError> {
-        Runtime::remove(self, container).await
     }
 
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {

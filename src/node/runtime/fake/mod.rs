@@ -33,6 +33,7 @@
 //! | `busy-PERCENT` | uses that percentage of one CPU |
 //! | `chatty` | logs one line, which can be read after the container is removed |
 //! | `writes-MIB` | has a writable layer of that size |
+//! | `volume-at-A.B` | uses an image that declares `VOLUME /A/B`, once for each such word |
 //! | `queue-LENGTH` | exposes a `queue` metric with that value |
 //! | `process-PID` | has the real resource usage of that process; 0 is not measured |
 //!
@@ -298,6 +299,13 @@ impl FakeRuntime {
     /// Returns the total number of containers ever created.
     pub fn created(&self) -> u64 {
         lock(&self.inner.state).created
+    }
+
+    fn anonymous_volumes(&self, container: &str) -> Vec<String> {
+        let state = lock(&self.inner.state);
+        let found = state.find(container).into_iter();
+        let names = found.flat_map(|it| it.setup.anonymous_volumes.values());
+        names.cloned().collect()
     }
 
     fn ids_of(&self, task: TaskId) -> Vec<String> {

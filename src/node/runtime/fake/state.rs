@@ -17,7 +17,8 @@ use super::exited;
 use crate::container::{DesiredContainer, Networking};
 use crate::counters::Counters;
 use crate::{
-    ContainerView, DesiredEngineNetwork, ExitRecord, Health, Phase, RuntimeError, SANDBOX_IMAGE,
+    ContainerSetup, ContainerView, DesiredEngineNetwork, ExitRecord, Health, Phase, RuntimeError,
+    SANDBOX_IMAGE,
 };
 
 /// The memory usage reported for every running container.
@@ -48,9 +49,11 @@ pub(super) struct FakeContainer {
     /// Whether it is expected to exit by itself.
     #[serde(default)]
     completes: bool,
-    /// The named volumes that it mounts.
+    /// The volumes that it mounts.
     #[serde(default)]
     pub(super) volumes: BTreeSet<String>,
+    #[serde(default)]
+    pub(super) setup: ContainerSetup,
     #[serde(default)]
     pub(super) paused: bool,
     #[serde(default)]
@@ -82,6 +85,15 @@ pub(super) fn number_after(image: &str, word: &str) -> Option<u32> {
     digits?.parse().ok()
 }
 
+/// Returns the paths that an image declares with `VOLUME`.
+pub(super) fn image_volumes(image: &str) -> Vec<String> {
+    let names = image.split("volume-at-").skip(1);
+    let names = names.filter_map(|rest| rest.split(['-', ':', '@']).next());
+    names
+        .map(|it| format!("/{}", it.replace('.', "/")))
+        .collect()
+}
+
 impl FakeContainer {
     pub(super) const fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running(_))
@@ -95,6 +107,10 @@ impl FakeContainer {
             phase: self.phase.clone(),
             pid: if self.is_running() { self.pid } else { 0 },
             addresses: self.addresses.clone(),
+            setup: Box::new(ContainerSetup {
+                started_at: self.started_at,
+                ..self.setup.clone()
+            }),
         }
     }
 
@@ -212,6 +228,10 @@ impl FakeState {
             .as_ref()
             .is_some_and(|check| check.test.first().is_some_and(|kind| kind != "NONE"));
         let named = desired.spec.mounts.iter().filter(|it| it.is_named_volume());
+        let named = named.map(|mount| &mount.source);
+        let setup = self.setup(&desired.spec, joins.as_deref());
+        let volumes = named.chain(setup.anonymous_volumes.values());
+        let volumes = volumes.cloned().collect();
         self.containers.insert(
             id.clone(),
             FakeContainer {
@@ -225,7 +245,8 @@ impl FakeState {
                 has_healthcheck,
                 completes: desired.completes,
                 paused: false,
-                volumes: named.map(|mount| mount.source.clone()).collect(),
+                volumes,
+                setup,
                 exit: ExitRecord::default(),
                 started_at: Timestamp::default(),
                 joins,
@@ -234,6 +255,32 @@ impl FakeState {
             },
         );
         Ok(id)
+    }
+
+    /// Returns the host name and the anonymous volumes of the newest container.
+    fn setup(&self, spec: &ContainerSpec, joins: Option<&str>) -> ContainerSetup {
+        let image_volumes = image_volumes(&spec.image);
+        let unmounted = image_volumes
+            .iter()
+            .filter(|path| spec.mounts.iter().all(|mount| mount.target != **path));
+        let anonymous = spec.mounts.iter().filter(|it| it.is_anonymous_volume());
+        let paths = anonymous.map(|mount| &mount.target).chain(unmounted);
+        let anonymous_volumes = paths
+            .enumerate()
+            .map(|(index, path)| (path.clone(), format!("a{:059x}{index:04x}", self.created)))
+            .collect();
+        let hostname = match joins.and_then(|owner| self.find(owner)) {
+            Some(owner) => owner.setup.hostname.clone(),
+            None if spec.hostname.is_empty() => format!("{:012x}", self.created),
+            None => spec.hostname.clone(),
+        };
+        ContainerSetup {
+            hostname,
+            image_volumes,
+            anonymous_volumes,
+            created_at: SystemClock.now(),
+            started_at: Timestamp::default(),
+        }
     }
 
     fn addresses(

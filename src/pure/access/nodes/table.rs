@@ -106,6 +106,7 @@ table! {
         MemberId         Member    Own
         StateDigest      Manager   Any
         Diverged         Manager   Any
+        Slots            Manager   Any
         InspectRelease   Manager   Any
     }
     SESSION {
@@ -227,6 +228,7 @@ impl From<&ControlRequest> for Request {
             ControlRequest::MemberId => Self::MemberId,
             ControlRequest::StateDigest { .. } => Self::StateDigest,
             ControlRequest::Diverged => Self::Diverged,
+            ControlRequest::Slots(_) => Self::Slots,
             ControlRequest::InspectRelease(_) => Self::InspectRelease,
             ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
             ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
@@ -343,6 +345,7 @@ mod tests {
                 Moved,
                 StateDigest,
                 Diverged,
+                Slots,
                 InspectRelease,
                 Examine,
                 Images,
