@@ -31,6 +31,7 @@ use swarmr_state::assignment::Assignment;
 use swarmr_state::backup::Backup;
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::protection::FailoverPlan;
+use swarmr_state::objects::registry::Credential;
 use swarmr_state::objects::standalone::AttachRequest;
 use swarmr_state::{Node, Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
@@ -195,6 +196,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// few seconds are omitted.
     async fn image_holders(&self, _reference: &str) -> Vec<ImageHolder> {
         Vec::new()
+    }
+
+    /// Returns whether the registry serves an image with one of these credentials, or with none.
+    async fn may_pull(&self, _reference: &str, _credentials: Vec<Credential>) -> bool {
+        false
     }
 
     /// Returns the operations on built images.

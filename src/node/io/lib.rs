@@ -19,6 +19,8 @@ pub mod pipe;
 pub mod probe;
 pub mod protobuf;
 pub mod rate_limit;
+#[cfg(target_os = "linux")]
+pub mod registry;
 pub mod retry_after;
 pub mod task_socket;
 pub mod tls_bundle;

@@ -27,6 +27,7 @@ use swarmr_state::objects::certificate::NodeCertificate;
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::host_network::HostNetwork;
 use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::registry::Credential;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -366,6 +367,14 @@ impl Agent {
         match &self.images {
             Some(images) => images.holders_among(reference, others).await,
             None => Vec::new(),
+        }
+    }
+
+    /// Returns whether the registry serves an image with one of these credentials, or with none.
+    pub async fn may_pull(&self, reference: &str, credentials: Vec<Credential>) -> bool {
+        match &self.images {
+            Some(images) => images.may_pull(reference, credentials).await,
+            None => false,
         }
     }
 

@@ -9,7 +9,7 @@ use swarmr_state::assignment::{AssignedLogin, Assignment};
 use swarmr_state::objects::volume::AssignedImage;
 use tokio::sync::watch;
 
-use super::registry::{self, CredentialCache, Login};
+use super::registry::{self, CredentialCache, Login, LoginSource};
 use super::{DesiredImage, ImageCollector, Images, ObtainedImage};
 
 /// Obtains images, also before the node has a task that needs them.
@@ -39,12 +39,12 @@ impl ImageFetcher {
     pub(crate) async fn fetch(&self, image: &AssignedImage) -> Result<(), RuntimeError> {
         let assignment = self.assignment.borrow().clone();
         let registry = image::registry(&image.reference);
-        let mut logins = assignment.iter().flat_map(|it| &it.logins);
-        let login = logins.find(|it| it.service == image.service && it.registry == registry);
+        let mut logins = Vec::from_iter(assignment.iter().flat_map(|it| &it.logins));
+        logins.retain(|it| it.service == image.service && it.registry == registry);
         let desired = DesiredImage {
             service: image.service,
             reference: image.reference.clone(),
-            login: login.and_then(|login| self.login(login)),
+            login: self.login(&logins),
             policy: image.policy,
         };
         self.obtain(&desired, &watch::Sender::default())
@@ -53,14 +53,15 @@ impl ImageFetcher {
     }
 
     /// Returns `None` if the credentials have not been sent since the daemon started.
-    pub(crate) fn login(&self, assigned: &AssignedLogin) -> Option<Login> {
-        match &assigned.helper {
-            Some(name) => Some(Login::Helper {
+    pub(crate) fn login(&self, assigned: &[&AssignedLogin]) -> Option<Login> {
+        let sources = assigned.iter().map(|assigned| match &assigned.helper {
+            Some(name) => Some(LoginSource::Helper {
                 name: name.clone(),
                 credential_cache: self.credential_cache.clone(),
             }),
-            None => assigned.auth.clone().map(Login::Known),
-        }
+            None => assigned.auth.clone().map(LoginSource::Known),
+        });
+        sources.collect::<Option<Vec<_>>>().map(Login)
     }
 
     pub(crate) async fn obtain(

@@ -154,10 +154,11 @@ impl TaskConfig {
         container
     }
 
-    /// Returns the credentials for an image's registry, if there are any.
-    pub(crate) fn login_for(&self, image: &str) -> Option<&AssignedLogin> {
+    /// Returns the credentials for an image's registry, in the order in which they are tried.
+    pub(crate) fn logins_for(&self, image: &str) -> Vec<&AssignedLogin> {
         let registry = image::registry(image);
-        self.logins.iter().find(|login| login.registry == registry)
+        let logins = self.logins.iter();
+        logins.filter(|login| login.registry == registry).collect()
     }
 
     /// Returns the name of the container that runs after `stage` init containers.

@@ -53,9 +53,9 @@ impl Worker {
             return self.finish_pull(&reference, result).await;
         }
         let fetcher = self.shared.image_fetcher();
-        let assigned = config.login_for(&reference);
-        let login = assigned.and_then(|assigned| fetcher.login(assigned));
-        if let (Some(AssignedLogin { registry, .. }), None) = (assigned, &login) {
+        let assigned = config.logins_for(&reference);
+        let login = fetcher.login(&assigned);
+        if let (Some(AssignedLogin { registry, .. }), None) = (assigned.first().copied(), &login) {
             self.report_reason(format!(
                 "waiting for a manager to send the credentials for registry {registry}, which workers do not \
                  store on disk"

@@ -42,6 +42,7 @@ use swarmr_spec::{NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp, Unloc
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::protection::FailoverPlan;
+use swarmr_state::objects::registry::Credential;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
 use tokio_util::context::TokioContext;
@@ -343,6 +344,13 @@ impl Control for Daemon {
 
     fn slots(&self) -> &dyn SlotControl {
         self
+    }
+
+    async fn may_pull(&self, reference: &str, credentials: Vec<Credential>) -> bool {
+        match self.local_node() {
+            Ok(local_node) => local_node.agent.may_pull(reference, credentials).await,
+            Err(_) => false,
+        }
     }
 
     fn built_images(&self) -> &dyn ImageControl {

@@ -29,7 +29,8 @@ pub struct AssignedLogin {
 
 impl State {
     /// Returns the credentials for tasks that have no container yet or may create more, or that
-    /// may come to `node` with a volume: the service's own, or else the cluster's.
+    /// may come to `node` with a volume: the service's own, and then the cluster's. Nodes of older
+    /// releases use only the first.
     pub(super) fn assigned_logins(
         &self,
         node: NodeId,
@@ -60,8 +61,9 @@ impl State {
                 continue;
             };
             for registry in registries(spec) {
-                if let Some(login) = self.login_of(service, spec, registry) {
-                    logins.insert((service.id, registry), login);
+                let found = self.logins_of(service, spec, registry);
+                for (rank, login) in found.into_iter().enumerate() {
+                    logins.extend(login.map(|login| ((service.id, registry, rank), login)));
                 }
             }
         }
@@ -84,27 +86,39 @@ impl State {
         specs.collect()
     }
 
-    fn login_of(
+    /// Returns the credentials that a service has of its own for a registry.
+    pub fn own_login(
         &self,
         service: &Service,
         spec: &ServiceSpec,
         registry: &str,
-    ) -> Option<AssignedLogin> {
+    ) -> Option<SecretPayload> {
         // A node has one login for all tasks of a service, so an old pod's must not displace the newest.
         let newest = self.pull_secret_auth(&service.spec, registry);
         let own = newest.or_else(|| self.pull_secret_auth(spec, registry));
-        let (auth, helper) = match own.or_else(|| service.logins.get(registry).cloned()) {
-            Some(auth) => (Some(auth), None),
-            None => match &self.registries.get(registry)?.credential {
-                Credential::Login { auth, .. } => (Some(auth.clone()), None),
-                Credential::Helper(helper) => (None, Some(helper.clone())),
-            },
-        };
-        Some(AssignedLogin {
+        own.or_else(|| service.logins.get(registry).cloned())
+    }
+
+    fn logins_of(
+        &self,
+        service: &Service,
+        spec: &ServiceSpec,
+        registry: &str,
+    ) -> [Option<AssignedLogin>; 2] {
+        let assigned = |auth, helper| AssignedLogin {
             service: service.id,
             registry: registry.to_owned(),
             auth,
             helper,
-        })
+        };
+        let own = self.own_login(service, spec, registry);
+        let cluster = self
+            .registries
+            .get(registry)
+            .map(|it| match &it.credential {
+                Credential::Login { auth, .. } => assigned(Some(auth.clone()), None),
+                Credential::Helper(helper) => assigned(None, Some(helper.clone())),
+            });
+        [own.map(|auth| assigned(Some(auth), None)), cluster]
     }
 }

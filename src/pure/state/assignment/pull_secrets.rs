@@ -10,11 +10,7 @@ use crate::objects::document::{DocumentKey, SECRETS};
 
 impl State {
     /// Returns Docker's `AuthConfig` for `registry`, from the first of a workload's Secrets that has one.
-    pub(super) fn pull_secret_auth(
-        &self,
-        spec: &ServiceSpec,
-        registry: &str,
-    ) -> Option<SecretPayload> {
+    pub fn pull_secret_auth(&self, spec: &ServiceSpec, registry: &str) -> Option<SecretPayload> {
         spec.workload()?.pull_secrets.iter().find_map(|name| {
             let key = DocumentKey::new(SECRETS, self.namespace_of(&spec.name), name);
             let entries = entries(&self.document(&key)?.json())?;

@@ -1,4 +1,4 @@
-//! Cluster-wide registry credentials, used for services that have none of their own.
+//! Cluster-wide registry credentials, which are tried after a service's own.
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::secret::SecretPayload;

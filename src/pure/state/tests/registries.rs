@@ -1,4 +1,4 @@
-//! Cluster-wide registry credentials, used for services that have none of their own.
+//! Cluster-wide registry credentials, which are tried after a service's own.
 
 use swarmr_spec::secret::SecretPayload;
 
@@ -32,7 +32,7 @@ fn login(of: u128, auth: Option<&'static str>, helper: Option<&str>) -> Assigned
 }
 
 #[test]
-fn service_without_a_login_uses_the_cluster_registry_login() {
+fn the_clusters_login_follows_that_of_a_service() {
     let mut log = Log::started();
     log.ready(1);
     log.create(1, image(named("web"), "a.b/web:1"));
@@ -56,12 +56,26 @@ fn service_without_a_login_uses_the_cluster_registry_login() {
         log.state.touched().assignments() > before,
         "assignments were not marked as changed"
     );
-    assert_eq!(assigned(&log), [login(1, Some("first"), None), own.clone()]);
+    assert_eq!(
+        assigned(&log),
+        [
+            login(1, Some("first"), None),
+            own.clone(),
+            login(2, Some("first"), None)
+        ]
+    );
     log.apply(Op::SetRegistry {
         name: "a.b".to_owned(),
         credential: Credential::Helper("cloud".to_owned()),
     });
-    assert_eq!(assigned(&log), [login(1, None, Some("cloud")), own.clone()]);
+    assert_eq!(
+        assigned(&log),
+        [
+            login(1, None, Some("cloud")),
+            own.clone(),
+            login(2, None, Some("cloud"))
+        ]
+    );
 
     let again = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
     assert!(again.registries().eq(log.state.registries()));

@@ -46,11 +46,11 @@ impl PodWorker {
     pub(super) fn pull_in_background(&mut self, position: usize) {
         let member = &self.members[position];
         let fetcher = self.base.shared.image_fetcher();
-        let login = self.config.login_for(&member.spec.image);
+        let logins = self.config.logins_for(&member.spec.image);
         let desired = DesiredImage {
             service: self.config.service,
             reference: member.spec.image.clone(),
-            login: login.and_then(|it| fetcher.login(it)),
+            login: fetcher.login(&logins),
             policy: member.options.pull_policy,
         };
         let (sender, result) = oneshot::channel();
