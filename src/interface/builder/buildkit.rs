@@ -42,6 +42,7 @@ mod field {
     pub(super) const FRONTEND_OPTIONS: u64 = 7;
     pub(super) const CACHE: u64 = 8;
     pub(super) const INTERNAL: u64 = 11;
+    pub(super) const SOURCE_POLICY: u64 = 12;
     pub(super) const EXPORTERS: u64 = 13;
 
     pub(super) const CACHE_EXPORTERS: u64 = 4;
@@ -98,7 +99,11 @@ impl BuildKit<'_> {
             ssh: SshRelay::new(self.events.clone(), sources.ssh_replies),
         };
         let session = Session::open(engine, &self.control, services).await?;
-        let solving = self.solve(session.id(), &frontend.options).map(Ok);
+        let mut request = solve_request(session.id(), &frontend.options);
+        if let Some(policy) = &frontend.source_policy {
+            request.extend(bytes_field(field::SOURCE_POLICY, policy));
+        }
+        let solving = self.solve(session.id(), request).map(Ok);
         let (guard, result) = try_join(self.guard_memory(root), solving).await?;
         let memory = guard.finish().await;
         if let Some(message) = memory.warning() {
@@ -112,12 +117,8 @@ impl BuildKit<'_> {
     }
 
     /// Runs the build, and returns the image's ID.
-    async fn solve(
-        &self,
-        id: &str,
-        options: &BTreeMap<String, String>,
-    ) -> Result<String, CallError> {
-        let mut solved = pin!(self.control.unary("Solve", solve_request(id, options)));
+    async fn solve(&self, id: &str, request: Vec<u8>) -> Result<String, CallError> {
+        let mut solved = pin!(self.control.unary("Solve", request));
         let mut output = pin!(maybe_done(self.pass_output(id)));
         let response = tokio::select! {
             biased;

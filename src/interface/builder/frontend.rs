@@ -13,6 +13,7 @@ use swarmr_http_server::query::ApiVersion;
 use swarmr_spec::constraint::canonical_architecture;
 
 use super::files::Files;
+use super::foreign::ForeignBuilds;
 use super::{BuildJob, failed, images, unsupported};
 
 /// The version of Docker 23, whose frontend is the first with additional contexts.
@@ -24,6 +25,8 @@ pub(super) struct Frontend {
     pub(super) options: BTreeMap<String, String>,
     /// What the session serves, by the names that the engine asks for.
     pub(super) directories: BTreeMap<String, Arc<Files>>,
+    /// The encoded rules about the images that the build may read.
+    pub(super) source_policy: Option<Vec<u8>>,
 }
 
 impl Frontend {
@@ -49,7 +52,12 @@ impl Frontend {
             ));
         }
 
-        let mut frontend = Self::default();
+        let foreign = ForeignBuilds::list(engine, job).await?;
+        foreign.check(request, &inputs)?;
+        let mut frontend = Self {
+            source_policy: foreign.source_policy(),
+            ..Self::default()
+        };
         frontend.set_parameters(request);
         let mut pinned = pinned_images(engine, job, &inputs).await?;
         if has_named_contexts {

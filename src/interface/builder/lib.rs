@@ -14,6 +14,7 @@ mod events;
 mod fake;
 mod file_sync;
 mod files;
+mod foreign;
 mod frontend;
 mod grpc;
 mod images;
@@ -72,6 +73,9 @@ pub struct BuildJob {
     pub request: BuildRequest,
     /// The cluster's credential helpers by registry, which the builder runs.
     pub credential_helpers: BTreeMap<String, String>,
+    /// Set if the build may read no builds but its namespace's: those in its `swarmr.internal/`, and these.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own_builds: Option<Vec<Digest>>,
 }
 
 /// An image that an engine has built and tagged.

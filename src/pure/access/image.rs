@@ -1,7 +1,10 @@
 //! Authorization of changes to an engine's images. Whoever controls the image of a service controls
 //! its containers.
 
+use std::collections::BTreeSet;
+
 use swarmr_spec::{ServiceSpec, image};
+use swarmr_state::State;
 
 use crate::{Denied, Policy};
 
@@ -61,6 +64,42 @@ impl Policy<'_> {
             }
         })
     }
+}
+
+/// Returns the images whose files a spec's tasks can read: those of its containers and of its mounts.
+pub fn readable_images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let mounts = spec.container_specs().flat_map(|it| &it.mounts);
+    let mounted = mounts.filter(|mount| {
+        let kind = mount.kind.as_deref();
+        kind.is_some_and(|kind| kind.eq_ignore_ascii_case("image"))
+    });
+    spec.images().chain(mounted.map(|it| it.source.as_str()))
+}
+
+/// Returns the images that a namespace's services, their revisions and its releases refer to. They follow
+/// a stack into the namespace that adopts it.
+pub fn images_of_namespace<'a>(state: &'a State, namespace: &str) -> BTreeSet<&'a str> {
+    let mut images = BTreeSet::new();
+    for service in state.services() {
+        if state.namespace_of(service.name()) == namespace {
+            images.extend(service.all_specs().flat_map(|spec| readable_images(spec)));
+        }
+    }
+    for history in state.stack_histories() {
+        if state.namespace_of(&format!("{}_", history.stack)) == namespace {
+            let released = history.releases.iter().flat_map(|it| &it.services);
+            images.extend(released.flat_map(|it| readable_images(&it.spec)));
+        }
+    }
+    images
+}
+
+/// Returns the denial of an image that nodes have only because of someone outside the namespace.
+pub fn foreign_image(reference: &str, namespace: &str) -> Denied {
+    Denied::admin_required(format!(
+        "image {reference} is not a build of namespace {namespace}, and no registry has confirmed that \
+         the namespace may pull it; build it with --build, or send credentials with --with-registry-auth"
+    ))
 }
 
 pub(crate) fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {

@@ -39,7 +39,7 @@ mod volume;
 pub use container::{
     exec, new_container, new_volume, present_container, process_list, query, volume_names,
 };
-pub use image::import_source;
+pub use image::{foreign_image, images_of_namespace, import_source, readable_images};
 pub use namespace::{conceal, conceal_rejection, delegate, dry_run};
 pub use policy::Policy;
 pub use proposal::{account_proposal, namespaced_proposal, proposal};

@@ -299,6 +299,52 @@ async fn a_namespace_neither_replaces_nor_runs_the_images_of_others() {
 }
 
 #[tokio::test]
+async fn an_admins_build_belongs_to_the_namespace_that_runs_it() {
+    let cluster = Cluster::start().await;
+    let member = cluster.member().await;
+    let id = Digest::from_bytes([1; 32]);
+    let holder = ImageHolder {
+        node: ONE,
+        hostname: "one".to_owned(),
+        image: id,
+        details: Some(ImageDetails {
+            build_names: vec!["shop-web:swarmr-build-010101010101".to_owned()],
+            ..ImageDetails::default()
+        }),
+        is_trusted: false,
+    };
+    let names = ["shop-web:latest", "alias:1"];
+    let holders = names.map(|name| (name.to_owned(), holder.clone()));
+    *cluster.control().holders.lock().unwrap() = holders.into();
+    let service = |name: &str, container: Value| json!({"Name": name, "TaskTemplate": {"ContainerSpec": container}});
+    let mount = json!({"Type": "image", "Source": "alias:1", "Target": "/source"});
+    let containers = [
+        json!({"Image": "shop-web:latest"}),
+        json!({"Image": format!("other:1@{id}")}),
+        json!({"Image": "busybox:1", "Mounts": [mount]}),
+    ];
+    for container in &containers {
+        let spec = service("team_web", container.clone());
+        let (status, message) = http_request(&member, "POST", "/services/create", &spec).await;
+        assert_eq!(status, 403, "{message}");
+        assert!(
+            message.contains("not a build of namespace team"),
+            "{message}"
+        );
+    }
+
+    let first = service(
+        "team_first",
+        json!({"Image": format!("shop-web:latest@{id}")}),
+    );
+    let created = cluster.manager.server.post("/services/create", &first);
+    created.await.expect(201);
+    let spec = service("team_web", containers[0].clone());
+    let (status, message) = http_request(&member, "POST", "/services/create", &spec).await;
+    assert_eq!(status, OK, "{message}");
+}
+
+#[tokio::test]
 async fn a_name_returns_to_the_node_with_its_cache() {
     let cluster = Cluster::start().await;
     let node_of = async |name: &str| built(&cluster.admin, &request("", name)).await.node;

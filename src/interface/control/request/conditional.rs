@@ -34,6 +34,9 @@ impl RequestContext {
                 Some(state) => state,
                 None => self.read_and_check(&op, write).await?,
             };
+            if attempts == 1 {
+                self.check_images(&op, &state).await?;
+            }
             let attempt = Op::Conditional {
                 seen: state.index(),
                 op: Box::new(op.clone()),

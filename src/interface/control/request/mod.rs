@@ -11,6 +11,7 @@ mod checks;
 mod conditional;
 pub(crate) mod denials;
 mod error;
+mod foreign_images;
 pub mod idempotency;
 mod namespace_images;
 mod namespace_volumes;

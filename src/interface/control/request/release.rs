@@ -56,6 +56,7 @@ impl RequestContext {
     ) -> Result<Reply, WriteError> {
         commit.seen = state.index();
         compute::run(|| self.check_release(&commit, state)).await?;
+        self.check_released_images(&commit, state).await?;
         let write = self.write.clone().unwrap_or_else(|| self.new_write(None));
         let encoded = codec::encode(&commit).map_err(|error| {
             AdmissionError::Refused(format!("cannot encode the release: {error}"))

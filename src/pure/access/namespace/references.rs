@@ -37,7 +37,7 @@ impl<'a> References<'a> {
             reasons.record("ContainerSpec.Labels", self.stack(&container.spec.labels));
             reasons.record("CapabilityAdd", raw_sockets(&container.spec.capability_add));
         }
-        for image in crate::image::images(spec) {
+        for image in crate::image::readable_images(spec) {
             reasons.record("Image", self.image(image));
         }
         for file in spec.files() {
@@ -109,6 +109,12 @@ impl<'a> References<'a> {
 
     /// An image that a namespace has built contains its code.
     fn image(self, reference: &str) -> Verdict {
+        // The source of a mount is a template.
+        if reference.contains("{{") {
+            return Err(format!(
+                "image {reference} could expand to that of another namespace"
+            ));
+        }
         let owner = swarmr_spec::build::namespace_of(reference);
         self.verdict(
             owner.is_none_or(|it| it == self.namespace),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hyper::Request;
-use swarmr_access::Policy;
+use swarmr_access::{Policy, images_of_namespace};
 use swarmr_api_types::build::{
     BuildEvent, BuildRequest, BuildSecret, BuiltImage, MAX_REQUEST_BYTES,
 };
@@ -46,7 +46,11 @@ pub(crate) async fn create(api: &Api, request: Request<Upload>) -> HandlerResult
         name: request.name.clone(),
         events,
     };
-    let job = with_cluster_credentials(request, &state);
+    let mut job = with_cluster_credentials(request, &state);
+    if api.caller.namespaces().is_some() {
+        let own = images_of_namespace(&state, &job.request.namespace);
+        job.own_builds = Some(own.into_iter().filter_map(image::digest).collect());
+    }
     api.engine.spawn(build.complete(job, context));
     Ok(response)
 }
@@ -92,6 +96,7 @@ fn with_cluster_credentials(mut request: BuildRequest, state: &State) -> BuildJo
     BuildJob {
         request,
         credential_helpers,
+        own_builds: None,
     }
 }
 
