@@ -306,30 +306,28 @@ async fn an_image_that_only_nodes_have_is_pinned_by_its_id() {
 }
 
 #[tokio::test]
-async fn only_a_managers_build_overrides_the_registry() {
+async fn the_registry_wins_over_every_nodes_image() {
     let cluster = Cluster::start().await;
-    for (node, image, source, expected, warning) in [
-        (1, id(1), Source::Build, id(1), "built or loaded on node h1"),
+    for (node, image, source, warning) in [
         (
             1,
-            id(2),
-            Source::Unknown,
-            id(2),
-            "built or loaded on node h1",
+            id(1),
+            Source::Build,
+            "not the build of that name on node h1",
         ),
-        (1, id(3), Source::Pull(OLD_DIGEST), CURRENT_DIGEST, ""),
-        (1, OLD_DIGEST, Source::Unknown, CURRENT_DIGEST, ""),
+        (1, id(2), Source::Unknown, ""),
+        (1, id(3), Source::Pull(OLD_DIGEST), ""),
+        (1, OLD_DIGEST, Source::Unknown, ""),
         (
             2,
             id(4),
             Source::Build,
-            CURRENT_DIGEST,
             "not the build of that name on node h2",
         ),
     ] {
         cluster.add(node, APP, image, source);
         let (digest, warnings) = cluster.resolve(APP).await;
-        assert_eq!(digest, expected);
+        assert_eq!(digest, CURRENT_DIGEST);
         assert!(
             warnings.contains(warning) && warnings.is_empty() == warning.is_empty(),
             "{warnings}"
@@ -434,12 +432,36 @@ async fn internal_and_pinned_builds_are_resolved_without_a_registry() {
     cluster.add(2, APP, id(4), Source::SwarmrBuild);
     assert_eq!(cluster.resolve(APP).await.0, CURRENT_DIGEST);
 
-    // A manager's build does, but never silently.
+    // Nor can a manager.
     cluster.add(1, APP, id(2), Source::SwarmrBuild);
-    let (image, warnings) = cluster.resolve(APP).await;
-    assert_eq!(image, id(2));
-    assert!(
-        warnings.contains("and not the image of that name in registry"),
-        "{warnings}"
+    assert_eq!(cluster.resolve(APP).await.0, CURRENT_DIGEST);
+}
+
+#[tokio::test]
+async fn a_strict_lookup_falls_back_only_to_what_no_registry_has_supplied() {
+    let cluster = Cluster::start().await;
+    let strict = async |name: &str| {
+        let path = format!("/distribution/{name}/json?warnings=true&strict=true");
+        cluster.server.get(&path).await
+    };
+    cluster.add(1, DOWN, id(1), Source::Build);
+    let local = strict(DOWN).await.expect(200).json();
+    assert_eq!(local["Descriptor"]["digest"], json!(id(1)));
+
+    // A denial is not repeated, so this takes no time.
+    let private = "reg.example/private:1";
+    strict(private).await.expect(500);
+    cluster.add(
+        2,
+        "reg.example/private:untagged",
+        id(2),
+        Source::Pull(id(12)),
     );
+    cluster
+        .create("web", &format!("{private}@{}", id(12)))
+        .await;
+    strict(private).await.expect(424);
+    cluster.add(1, private, id(3), Source::Build);
+    strict(private).await.expect(424);
+    assert_eq!(cluster.resolve(private).await.0, id(12));
 }

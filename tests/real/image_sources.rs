@@ -113,16 +113,19 @@ fn scenario(steps: fn(&Fixture) -> Result<()>) {
 }
 
 #[test]
-fn extended_local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
+fn extended_local_builds_reach_all_hosts_unless_the_registry_has_the_name() {
     scenario(|fixture| {
-        let image = &fixture.image;
         let first = &fixture.hosts[0];
         let third = &fixture.hosts[2];
         fixture.publish(1)?;
         first.load_images(&image_archive()?)?;
+        Fixture::build(first, &fixture.image, "forgotten")?;
+        fixture.docker(&format!("{CREATE} --name published {}", fixture.image))?;
+        fixture.wait_for_build("published", "amd64-1")?;
+
+        let image = &fixture.image.replace("/private:1", "/private:unpublished");
         Fixture::build(first, image, "one")?;
-        let output = fixture.docker(&format!("{CREATE} --name pinned {image}"))?;
-        ensure!(output.contains("built or loaded on node h1"), "{output}");
+        fixture.docker(&format!("{CREATE} --name pinned {image}"))?;
         fixture.swarmr(&format!(
             "{CREATE} --name unpinned --no-resolve-image {image}"
         ))?;
@@ -183,7 +186,6 @@ fn tags_follow_the_registry_and_an_outage_is_reported() {
         for output in [
             fixture.swarmr(&update)?,
             fixture.docker(&update)?,
-            fixture.swarmr(&deploy)?,
             fixture.docker(&deploy)?,
         ] {
             ensure!(
@@ -191,6 +193,14 @@ fn tags_follow_the_registry_and_an_outage_is_reported() {
                 "{output}"
             );
         }
+        let refused = fixture.hosts[0].swarmr(&words(&deploy))?;
+        ensure!(
+            refused.stderr.contains("--resolve-image changed"),
+            "{}",
+            refused.stderr
+        );
+        ensure!(refused.ok().is_err());
+        fixture.swarmr(&format!("{deploy} --resolve-image changed"))?;
         let output = fixture.swarmr("service update -q --force unpinned")?;
         ensure!(
             output.contains(&format!("warning: cannot pull {image}, using")),

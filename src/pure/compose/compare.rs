@@ -56,6 +56,14 @@ pub fn comparable(
             deployed.clone_into(image);
         }
     }
+    for init in new.swarmr.iter_mut().flat_map(|it| &mut it.init_containers) {
+        let mut deployed = old.inheriting_init_containers().iter();
+        let deployed =
+            deployed.find(|it| it.name == init.name && is_pinned_form(&it.image, &init.image));
+        if let Some(deployed) = deployed {
+            init.image.clone_from(&deployed.image);
+        }
+    }
     (old, new)
 }
 
@@ -76,6 +84,7 @@ pub fn with_network_names(spec: &ServiceSpec, networks: &BTreeMap<String, String
 pub fn is_pinned_form(deployed: &str, image: &str) -> bool {
     let added = deployed.strip_prefix(image);
     added.is_some_and(|rest| {
+        let rest = rest.strip_prefix(":latest").unwrap_or(rest);
         rest.starts_with("@sha256:") || (rest.is_empty() && image.contains('@'))
     })
 }

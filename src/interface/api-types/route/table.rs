@@ -584,6 +584,7 @@ fn images() -> Vec<Endpoint> {
         get("/distribution/{..}/json", Operator).namespaced().to(|it| Route::Distribution(it.name()),
             || summary("Resolves an image name to its digest and platforms.")
                 .flag("warnings", "Return warnings here, not with the next write of a service.")
+                .flag("strict", "Repeat the query after a passing error, and answer 424 instead of an older image of the registry.")
                 .text("stack", "Resolve for a stack that can build the image itself, and so never to another stack's build.")
                 .text("cached-for", "Ask no registry, and prefer the image that this stack runs to an older one on a node.")
                 .header(REGISTRY_AUTH, LOGIN)

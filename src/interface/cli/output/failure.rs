@@ -215,6 +215,7 @@ impl From<DeployError> for Failure {
                 };
                 Self::new(Exit::NotFound, message).next(format!("Create it with \"{create}\"."))
             }
+            DeployError::Unresolved { .. } => Self::error(message),
             DeployError::NotPulled { .. } => Self::new(Exit::NotFound, message),
             DeployError::NotBuilt { .. } | DeployError::UnprotectedNetwork { .. } => {
                 Self::usage(message)

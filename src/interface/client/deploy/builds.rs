@@ -10,6 +10,8 @@ use swarmr_spec::build::is_internal;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
 
+use super::images::STACK_REMEDY;
+use super::lookups::Unresolved;
 use super::{ChangeLog, DeployError, DeployMode, DeployOptions, RESOLVE_DEADLINE, ResolvePolicy};
 use crate::{ClientError, api};
 
@@ -67,17 +69,28 @@ impl BuiltImages {
                         digests.insert(image::familiar(&build.image), resolved.descriptor.digest);
                         continue;
                     }
-                    Some(Err(error)) if deployed.is_some() => change_log.say(&format!(
-                        "warning: cannot resolve image {}: {error}",
-                        build.image
-                    )),
-                    Some(Err(
-                        error @ ClientError::Refused {
-                            status: StatusCode::CONFLICT,
-                            ..
-                        },
-                    )) => return Err(error.into()),
-                    _ => {}
+                    Some(Err(error)) => {
+                        let Unresolved { reason, is_fatal } = Unresolved::new(&build.image, &error);
+                        let is_conflict = matches!(
+                            error,
+                            ClientError::Refused {
+                                status: StatusCode::CONFLICT,
+                                ..
+                            }
+                        );
+                        if is_fatal {
+                            return Err(DeployError::Unresolved {
+                                reasons: vec![reason],
+                                remedy: STACK_REMEDY,
+                            });
+                        } else if deployed.is_some() {
+                            // No registry has ever provided this name, so the deployed build is the newest.
+                            change_log.say(&format!("warning: {reason}"));
+                        } else if is_conflict {
+                            return Err(error.into());
+                        }
+                    }
+                    None => {}
                 }
             }
             let mut platforms = Vec::new();
@@ -197,7 +210,11 @@ async fn resolve(
     if let Some((_, Some(login))) = login {
         client = client.with_login(login);
     }
-    let query = [("warnings", "true"), ("stack", stack.name.as_str())];
+    let query = [
+        ("warnings", "true"),
+        ("strict", "true"),
+        ("stack", stack.name.as_str()),
+    ];
     let request = api::images::resolve(&build.image).query(&query).decode_as();
     client.call(request).await
 }

@@ -29,6 +29,11 @@ pub enum DeployError {
         "image {image} is not pulled because of its pull_policy, but {reason}: build or load it, or change the policy"
     )]
     NotPulled { image: String, reason: String },
+    #[error("{}; nothing was changed: try again, or {remedy}", reasons.join("; "))]
+    Unresolved {
+        reasons: Vec<String>,
+        remedy: &'static str,
+    },
     #[error("timed out: {left} tasks of removed services have not stopped")]
     TimedOut { left: usize },
     /// Progress could not be reported, for example because standard output is closed.

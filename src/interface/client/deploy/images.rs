@@ -1,20 +1,20 @@
-//! Resolves the image tags of a stack to digests.
+//! Pins the image tags of a service or a stack to digests.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-use futures::future::join_all;
 use swarmr_api_types::Service;
-use swarmr_api_types::image::ResolvedImage;
 use swarmr_compose::IMAGE;
 use swarmr_compose::compare::is_pinned_form;
-use swarmr_spec::extension::TaskContainer;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
-use tokio::time::timeout;
 
 use super::builds::BuiltImages;
-use super::{ChangeLog, DeployOptions};
-use crate::{Client, api};
+use super::lookups::{Answers, Lookups, Unresolved};
+use super::{ChangeLog, DeployError, DeployOptions};
+use crate::Client;
+
+pub(super) const STACK_REMEDY: &str = "keep the deployed images with --resolve-image changed, or with \"pull_policy: missing\" in the Compose file";
+const SERVICE_REMEDY: &str = "name the image with its digest, or add --no-resolve-image";
 
 /// The policy for resolving image tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,61 +25,95 @@ pub enum ResolvePolicy {
     Never,
 }
 
-/// Deadline for resolving a tag. It exceeds the daemon's own registry timeout, so that the client
-/// receives the daemon's error instead of timing out first.
-pub const RESOLVE_DEADLINE: Duration = Duration::from_secs(240);
-/// Deadline for looking up the platforms of an image that already has a digest.
-const PLATFORMS_DEADLINE: Duration = Duration::from_secs(5);
-/// Delay before the command reports that it is waiting for a registry.
-const NOTICE_AFTER: Duration = Duration::from_secs(5);
-
 /// Pins the images of `spec` to their digests and records their platforms. Warnings go to `notify`. The
-/// error explains why the main container's tag cannot be resolved.
+/// error is that of the main container's tag. Without `is_strict`, any image that the cluster has stands in
+/// for a registry that fails.
 pub async fn pin(
     client: &Client,
     spec: &mut ServiceSpec,
+    is_strict: bool,
     notify: impl Fn(&str),
-) -> Result<(), String> {
-    let pinned = pin_main(client, spec, &notify).await;
-    pin_others(client, spec, |_| true, &notify).await;
-    pinned
+) -> Result<(), Unresolved> {
+    let main = image::familiar(&spec.task_template.container_spec.image);
+    let answers = pin_except(client, spec, None, is_strict, &notify).await;
+    let mut result = Ok(());
+    for (name, unresolved) in answers.unresolved() {
+        if name == main {
+            result = Err(unresolved.clone());
+        } else {
+            notify(&unpinned_warning(&unresolved.reason));
+        }
+    }
+    result
 }
 
-/// Pins the images of the `Swarmr.Containers` that `should_pin` selects, and leaves only the platforms that
-/// they support too.
-async fn pin_others(
+/// Pins the images of a service that is deployed like a stack, except for the one that is about to be `built`.
+pub async fn pin_deployed(
     client: &Client,
     spec: &mut ServiceSpec,
-    should_pin: impl Fn(&TaskContainer) -> bool,
+    built: Option<&str>,
     notify: impl Fn(&str),
+) -> Result<(), DeployError> {
+    let answers = pin_except(client, spec, built, true, &notify).await;
+    answers.check(SERVICE_REMEDY)?;
+    for (_, unresolved) in answers.unresolved() {
+        notify(&unpinned_warning(&unresolved.reason));
+    }
+    Ok(())
+}
+
+async fn pin_except(
+    client: &Client,
+    spec: &mut ServiceSpec,
+    built: Option<&str>,
+    is_strict: bool,
+    notify: &impl Fn(&str),
+) -> Answers {
+    let mut selected: BTreeSet<String> = spec.images().map(str::to_owned).collect();
+    selected.retain(|it| built.is_none_or(|built| image::familiar(built) != image::familiar(it)));
+    let mut lookups = Lookups::default();
+    for reference in &selected {
+        lookups.add(reference, spec, client);
+    }
+    let answers = lookups.run(is_strict, notify).await;
+    apply(spec, &selected, &answers, notify);
+    answers
+}
+
+/// Pins the `selected` images of `spec`, and leaves only the platforms that they all support.
+fn apply(
+    spec: &mut ServiceSpec,
+    selected: &BTreeSet<String>,
+    answers: &Answers,
+    notify: &impl Fn(&str),
 ) {
-    let main = &spec.task_template.container_spec.image;
-    // The credentials are those of the main image's registry, and must not reach another one.
-    let anonymous = Client {
-        secret: None,
-        ..client.clone()
-    };
-    for container in spec.swarmr.iter_mut().flat_map(|it| &mut it.containers) {
-        if !should_pin(container) {
-            continue;
+    let pin_main = |spec: &mut ServiceSpec| {
+        let reference = &spec.task_template.container_spec.image;
+        let answer = answers
+            .get(reference)
+            .filter(|_| selected.contains(reference));
+        if let Some(Ok(resolved)) = answer {
+            resolved.pin(spec);
         }
-        let image = &mut container.container_spec.image;
-        let shares_registry = image::registry(image) == image::registry(main);
-        let mut single_image_spec = ServiceSpec::default();
-        single_image_spec
+    };
+    pin_main(spec);
+    let mut others = Vec::new();
+    for reference in spec.images_mut().skip(1) {
+        let mut alone = ServiceSpec::default();
+        alone
             .task_template
             .container_spec
             .image
-            .clone_from(image);
-        let client = if shares_registry { client } else { &anonymous };
-        if let Err(reason) = pin_main(client, &mut single_image_spec, &notify).await {
-            notify(&unpinned_warning(&reason));
-        }
-        let supported = single_image_spec.task_template.placement().platforms;
-        *image = single_image_spec.task_template.container_spec.image;
-        let Some(placement) = spec.task_template.placement.as_mut() else {
-            continue;
-        };
+            .clone_from(reference);
+        pin_main(&mut alone);
+        reference.clone_from(&alone.task_template.container_spec.image);
+        others.push((reference.clone(), alone.task_template.placement().platforms));
+    }
+    let main = &spec.task_template.container_spec.image;
+    let Some(placement) = spec.task_template.placement.as_mut() else {
+        return;
+    };
+    for (image, supported) in others {
         let is_supported = |it: &Platform| supported.contains(it);
         if placement.platforms.iter().any(is_supported) {
             placement.platforms.retain(is_supported);
@@ -91,43 +125,6 @@ async fn pin_others(
     }
 }
 
-async fn pin_main(
-    client: &Client,
-    spec: &mut ServiceSpec,
-    notify: impl Fn(&str),
-) -> Result<(), String> {
-    let name = spec.task_template.container_spec.image.clone();
-    let resolve = api::images::resolve(&name)
-        .query(&[("warnings", "true")])
-        .decode_as::<ResolvedImage>();
-    if name.contains('@') {
-        let client = client.with_deadline(PLATFORMS_DEADLINE);
-        // The digest already identifies the image, so a registry error is harmless.
-        if let Ok(resolved) = client.call(resolve).await {
-            resolved.pin(spec);
-        }
-        return Ok(());
-    }
-    let client = client.with_deadline(RESOLVE_DEADLINE);
-    let mut request = std::pin::pin!(client.call(resolve));
-    let reply = match timeout(NOTICE_AFTER, &mut request).await {
-        Ok(reply) => reply,
-        Err(_) => {
-            let registry = image::registry(&name);
-            notify(&format!(
-                "waiting for registry {registry} to resolve {name}"
-            ));
-            request.await
-        }
-    };
-    let resolved = reply.map_err(|error| format!("cannot resolve image {name}: {error}"))?;
-    for warning in &resolved.warnings {
-        notify(&format!("warning: {warning}"));
-    }
-    resolved.pin(spec);
-    Ok(())
-}
-
 /// Returns the warning for a service whose image tag could not be resolved to a digest.
 pub fn unpinned_warning(reason: &str) -> String {
     format!(
@@ -135,96 +132,94 @@ pub fn unpinned_warning(reason: &str) -> String {
     )
 }
 
-/// Pins the images of `services` concurrently. `existing` holds the stack's deployed services.
+/// Pins the images of `services`. `existing` holds the stack's deployed services.
 pub(super) async fn pin_all(
     options: &DeployOptions<'_>,
     services: &mut [ServiceSpec],
     existing: &[Service],
     built: &BuiltImages,
     change_log: &ChangeLog<'_>,
-) {
-    let each = services.iter_mut().enumerate();
-    let each = each.map(|(index, spec)| async move {
-        let previous = existing
-            .iter()
-            .find(|service| service.spec.name == spec.name);
+) -> Result<(), DeployError> {
+    let notify = |text: &str| change_log.say(text);
+    let mut lookups = Lookups::default();
+    let mut selections = Vec::new();
+    for (index, spec) in services.iter().enumerate() {
         let client = match options.logins.get(index).and_then(Option::as_ref) {
             Some(login) => options.client.with_login(login),
             None => options.client.clone(),
         };
-        let explicit = spec.task_template.placement.clone();
-        let explicit = explicit.filter(|it| !it.platforms.is_empty());
-        let is_built = built.contains(&spec.task_template.container_spec.image);
-        if !is_built && options.resolve.should_resolve(spec, previous) {
-            pin_stack_service(&client, spec, previous, change_log).await;
+        let mut selected = options.resolve.select(spec, deployed(existing, spec));
+        selected.retain(|reference| !built.contains(reference));
+        for reference in &selected {
+            lookups.add(reference, spec, &client);
         }
-        let should_pin = |container: &TaskContainer| {
-            !built.contains(&container.container_spec.image)
-                && options.resolve.should_resolve_other(container, previous)
-        };
-        pin_others(&client, spec, should_pin, |text| change_log.say(text)).await;
-        if explicit.is_some() {
-            spec.task_template.placement = explicit;
+        selections.push(selected);
+    }
+    let answers = lookups.run(true, &notify).await;
+    answers.check(STACK_REMEDY)?;
+    for (name, Unresolved { reason, .. }) in answers.unresolved() {
+        let mut running = existing.iter().flat_map(|service| service.spec.images());
+        let kept = running.find(|it| it.contains('@') && image::familiar(it) == name);
+        notify(&match kept {
+            Some(image) => format!("warning: {reason}; the services that run {image} keep it"),
+            None => unpinned_warning(reason),
+        });
+    }
+    for (spec, selected) in services.iter_mut().zip(&selections) {
+        let written = spec.task_template.placement.clone();
+        apply(spec, selected, &answers, &notify);
+        let is_explicit = written.as_ref().is_some_and(|it| !it.platforms.is_empty());
+        // If the image is unchanged, do not add platforms: that alone would count as an update, and
+        // would run a job again.
+        let is_unchanged = deployed(existing, spec).is_some_and(|previous| {
+            let previous = &previous.task_template;
+            previous.container_spec.image == spec.task_template.container_spec.image
+                && previous.placement().platforms.is_empty()
+        });
+        if is_explicit || is_unchanged {
+            spec.task_template.placement = written;
         }
         built.constrain(spec, change_log);
-    });
-    join_all(each).await;
+    }
+    Ok(())
+}
+
+fn deployed<'a>(existing: &'a [Service], spec: &ServiceSpec) -> Option<&'a ServiceSpec> {
+    let mut specs = existing.iter().map(|service| &service.spec);
+    specs.find(|it| it.name == spec.name)
 }
 
 impl ResolvePolicy {
-    fn should_resolve(self, spec: &ServiceSpec, previous: Option<&Service>) -> bool {
-        let written = |spec: &ServiceSpec| spec.labels.get(IMAGE).cloned();
-        match self {
-            Self::Always => true,
-            Self::Changed => {
-                previous.is_none_or(|previous| written(&previous.spec) != written(spec))
+    /// Returns the images of `spec` that are to be resolved.
+    fn select(self, spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> BTreeSet<String> {
+        let previous = match (self, previous) {
+            (Self::Never, _) => return BTreeSet::new(),
+            (Self::Changed, Some(previous)) => previous,
+            _ => return spec.images().map(str::to_owned).collect(),
+        };
+        let main = &spec.task_template.container_spec.image;
+        let mut selected = BTreeSet::new();
+        if previous.labels.get(IMAGE) != spec.labels.get(IMAGE) {
+            selected.insert(main.clone());
+        }
+        let deployed = other_images(previous);
+        for (name, image) in other_images(spec) {
+            let is_kept = deployed.iter().any(|(old_name, old)| {
+                *old_name == name && (*old == image || is_pinned_form(old, image))
+            });
+            if !is_kept {
+                selected.insert(image.to_owned());
             }
-            Self::Never => false,
         }
-    }
-
-    fn should_resolve_other(self, container: &TaskContainer, previous: Option<&Service>) -> bool {
-        let image = &container.container_spec.image;
-        let deployed = previous
-            .into_iter()
-            .flat_map(|it| it.spec.other_containers());
-        let mut deployed = deployed
-            .filter(|it| it.name == container.name)
-            .map(|it| &it.container_spec.image);
-        match self {
-            Self::Always => true,
-            Self::Changed => !deployed.any(|it| it == image || is_pinned_form(it, image)),
-            Self::Never => false,
-        }
+        selected
     }
 }
 
-/// Pins the image of one service of a stack. `previous` is the currently deployed service.
-async fn pin_stack_service(
-    client: &Client,
-    spec: &mut ServiceSpec,
-    previous: Option<&Service>,
-    change_log: &ChangeLog<'_>,
-) {
-    let name = spec.task_template.container_spec.image.clone();
-    let written = spec.task_template.placement.clone();
-    let previous = previous.map(|previous| &previous.spec.task_template);
-    if let Err(reason) = pin_main(client, spec, |text| change_log.say(text)).await {
-        let running = previous.map(|previous| previous.container_spec.image.as_str());
-        let is_pinned = |image: &&str| image.starts_with(&format!("{name}@"));
-        change_log.say(&match running.filter(is_pinned) {
-            Some(image) => format!("warning: {reason}; service {} keeps {image}", spec.name),
-            None => unpinned_warning(&reason),
-        });
-        return;
-    }
-    // If the image is unchanged, do not add platforms: that alone would count as an update, and
-    // would run a job again.
-    let is_unchanged = previous.is_some_and(|previous| {
-        previous.container_spec.image == spec.task_template.container_spec.image
-            && previous.placement().platforms.is_empty()
-    });
-    if is_unchanged {
-        spec.task_template.placement = written;
-    }
+/// Returns the name and the image of each container but the main one.
+fn other_images(spec: &ServiceSpec) -> Vec<(&str, &str)> {
+    let others = spec.other_containers().iter();
+    let others = others.map(|it| (it.name.as_str(), it.container_spec.image.as_str()));
+    let inits = spec.inheriting_init_containers().iter();
+    let inits = inits.map(|it| (it.name.as_str(), it.image.as_str()));
+    others.chain(inits).collect()
 }

@@ -8,6 +8,7 @@ mod change;
 mod error;
 mod files;
 mod images;
+mod lookups;
 mod networks;
 mod objects;
 mod plan;
@@ -20,7 +21,8 @@ pub use self::builds::pin_built;
 pub use self::change::{ChangeLog, DeployMode, Reporter};
 pub use self::error::{DeployError, RollbackError};
 pub use self::files::{Kind, ListedFile};
-pub use self::images::{RESOLVE_DEADLINE, ResolvePolicy, pin, unpinned_warning};
+pub use self::images::{ResolvePolicy, pin, pin_deployed, unpinned_warning};
+pub use self::lookups::{RESOLVE_DEADLINE, Unresolved};
 pub use self::objects::{StackObjects, remove_stack_objects};
 pub use self::plan::Plan;
 pub use self::remove::{remove_object, remove_services};
@@ -71,7 +73,7 @@ async fn prepare(
     traefik::warn_about_labels(options.client, stack, change_log).await?;
     let mut built = BuiltImages::substitute(options, stack, &existing, change_log).await?;
     pull_policy::pin_cached(options, stack, &existing, &mut built, change_log).await?;
-    images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
+    images::pin_all(options, &mut stack.services, &existing, &built, change_log).await?;
     Ok(existing)
 }
 

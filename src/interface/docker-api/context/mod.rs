@@ -1,5 +1,6 @@
 //! The context of the handlers.
 
+mod image_descriptions;
 mod image_warnings;
 mod policy;
 
@@ -12,6 +13,7 @@ use swarmr_engine_client::Engine;
 use swarmr_logs::LogContext;
 use swarmr_spec::NodeId;
 
+use self::image_descriptions::Descriptions;
 use self::image_warnings::PendingWarnings;
 pub(crate) use self::policy::PolicyState;
 use crate::http::request_metrics::Requests;
@@ -25,6 +27,7 @@ pub struct Api {
     /// Counters of completed requests.
     pub(crate) requests: Arc<Requests>,
     pub(crate) image_warnings: Arc<PendingWarnings>,
+    pub(crate) image_descriptions: Arc<Descriptions>,
 }
 
 impl Api {

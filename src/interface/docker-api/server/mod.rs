@@ -92,6 +92,7 @@ pub fn start(
         engine: Arc::new(Engine::new(engine, tasks.clone(), shutdown.clone())),
         requests: Arc::default(),
         image_warnings: Arc::default(),
+        image_descriptions: Arc::default(),
     };
     tasks.spawn_critical(metrics::follow(Arc::new(api.clone()), tasks.clone()));
     let (listener_requests, listener_receiver) = mpsc::channel(1);

@@ -10,8 +10,10 @@ use crate::output::failure::Failure;
 /// Pins the spec's image to a digest and adds its platforms. If the tag cannot be resolved, prints
 /// a warning and leaves the image unchanged.
 pub(super) async fn pin(context: &Context, spec: &mut ServiceSpec) {
-    if let Err(reason) = deploy::pin(&context.client, spec, |text| context.say(text)).await {
-        context.say(&deploy::unpinned_warning(&reason));
+    if let Err(unresolved) =
+        deploy::pin(&context.client, spec, false, |text| context.say(text)).await
+    {
+        context.say(&deploy::unpinned_warning(&unresolved.reason));
     }
 }
 

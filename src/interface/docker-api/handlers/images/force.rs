@@ -13,6 +13,7 @@ use swarmr_protocol::image::{ImageHolder, ImageOrigin};
 use swarmr_spec::{Digest, ServiceSpec, image};
 use swarmr_state::command::ServiceChange;
 
+use super::lookup::Strictness;
 use super::registry::Repository;
 use super::resolve::resolve;
 use crate::context::Api;
@@ -108,7 +109,8 @@ async fn resolve_again(
         warnings.push(format!("keeping image {pinned}: {why}"));
         None
     };
-    let resolution = match resolve(api, &repository, name, &tag_holders).await {
+    let resolution = match resolve(api, &repository, name, &tag_holders, Strictness::Lenient).await
+    {
         Ok(resolution) => resolution,
         Err(error) => {
             return keep_with_warning(&format!("cannot resolve {name}: {}", error.body.message));
@@ -128,8 +130,7 @@ async fn resolve_again(
     });
     if resolution.is_from_registry && kind != PinKind::Fallback && !is_adopted {
         return keep_with_warning(&format!(
-            "no manager has a build named {name}, and the image of that name in registry {} may be \
-             unrelated: choose one with --image",
+            "the image {name} in registry {} may be unrelated to this build: choose one with --image",
             repository.host
         ));
     }

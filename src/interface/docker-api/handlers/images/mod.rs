@@ -2,6 +2,7 @@
 
 mod force;
 mod handover;
+mod lookup;
 mod registry;
 mod resolve;
 mod stack;

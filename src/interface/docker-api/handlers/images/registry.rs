@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use hyper::header::{HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
 use swarmr_http_server::error::ApiError;
 use swarmr_io::credential;
+use swarmr_io::registry::{DOCKER_HUB, Failure, digest_on_hub};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Digest, build, image};
@@ -18,15 +19,12 @@ use swarmr_state::objects::registry::Credential;
 use tokio::time::timeout;
 
 use super::REGISTRY_AUTH;
+use super::resolve::digest_in;
 use crate::context::Api;
 use crate::handlers::services;
 
 /// Deadline for a query whose result decides which image runs, including all logins that are tried.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(45);
-
-/// Phrases in an engine's error message that indicate missing or rejected credentials. The status
-/// code is not enough, because engines use several for this.
-const DENIALS: [&str; 4] = ["unauthorized", "denied", "authentication", "no basic auth"];
 
 /// The repository of one image name.
 pub(crate) struct Repository<'a> {
@@ -44,6 +42,18 @@ enum LoginSource {
     /// Docker's `AuthConfig`, as JSON.
     Stored(SecretPayload),
     Helper(String),
+}
+
+impl LoginSource {
+    fn basic_auth(&self) -> Option<String> {
+        let Self::Stored(auth) = self else {
+            return None;
+        };
+        let auth: Value = serde_json::from_slice(auth.expose()).ok()?;
+        let username = auth.get("username")?.as_str()?;
+        let password = auth.get("password")?.as_str()?;
+        Some(STANDARD.encode(format!("{username}:{password}")))
+    }
 }
 
 impl<'a> Repository<'a> {
@@ -77,9 +87,8 @@ impl<'a> Repository<'a> {
             }));
             logins.dedup();
         }
-        if logins.is_empty() {
-            logins.push(LoginSource::Anonymous);
-        }
+        // An expired token is refused even for a public image.
+        logins.push(LoginSource::Anonymous);
         Self {
             api,
             name,
@@ -102,17 +111,36 @@ impl<'a> Repository<'a> {
                 ),
             ));
         }
-        let response = timeout(limit, self.try_logins(reference)).await;
-        response.unwrap_or_else(|_| {
-            Err(ApiError::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!(
-                    "registry {} did not respond within {} s",
-                    self.host,
-                    limit.as_secs()
-                ),
-            ))
-        })
+        let response = timeout(limit, self.describe(reference)).await;
+        response.unwrap_or_else(|_| Err(self.silence(limit)))
+    }
+
+    /// Returns the error for a registry that has not answered within `limit`.
+    pub(super) fn silence(&self, limit: Duration) -> ApiError {
+        ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!(
+                "registry {} did not respond within {} s",
+                self.host,
+                limit.as_secs()
+            ),
+        )
+    }
+
+    async fn describe(&self, reference: &str) -> Result<Value, ApiError> {
+        if self.host != DOCKER_HUB {
+            return self.try_logins(reference).await;
+        }
+        if let Some(known) = self.api.image_descriptions.get(reference) {
+            let basic_auth = self.logins.first().and_then(LoginSource::basic_auth);
+            let current = digest_on_hub(reference, basic_auth.as_deref()).await;
+            if current.is_some_and(|it| digest_in(&known) == Some(it.to_string().as_str())) {
+                return Ok(known);
+            }
+        }
+        let description = self.try_logins(reference).await?;
+        self.api.image_descriptions.keep(reference, &description);
+        Ok(description)
     }
 
     /// Whether the registry confirms that the repository has this manifest.
@@ -124,14 +152,23 @@ impl<'a> Repository<'a> {
     async fn try_logins(&self, reference: &str) -> Result<Value, ApiError> {
         let segments: Vec<String> = reference.split('/').map(path_segment).collect();
         let path = format!("/distribution/{}/json", segments.join("/"));
-        let mut result = Err(ApiError::page_not_found());
+        let mut denial = None;
         for login in &self.logins {
-            result = self.query(&path, login).await;
-            if !result.as_ref().is_err_and(is_denial) {
-                break;
+            match self.query(&path, login).await {
+                Err(error) if failure(&error) == Failure::Denied => {
+                    denial = denial.or(Some(error));
+                }
+                // Some registries hide their private repositories from anonymous clients.
+                Err(error)
+                    if failure(&error) == Failure::UnknownName
+                        && *login == LoginSource::Anonymous =>
+                {
+                    return Err(denial.unwrap_or(error));
+                }
+                result => return result,
             }
         }
-        result
+        Err(denial.unwrap_or_else(ApiError::page_not_found))
     }
 
     async fn query(&self, path: &str, login: &LoginSource) -> Result<Value, ApiError> {
@@ -170,13 +207,15 @@ impl<'a> Repository<'a> {
     }
 }
 
-/// Returns whether the registry rejected the request because of missing or wrong credentials.
-pub(crate) fn is_denial(error: &ApiError) -> bool {
-    let message = error.body.message.to_lowercase();
-    matches!(
-        error.status,
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
-    ) || DENIALS.iter().any(|denial| message.contains(denial))
+pub(super) fn failure(error: &ApiError) -> Failure {
+    match (error.status, Failure::of(&error.body.message)) {
+        (StatusCode::TOO_MANY_REQUESTS, _) => Failure::Busy,
+        (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) | (_, Failure::Denied) => {
+            Failure::Denied
+        }
+        (StatusCode::NOT_FOUND, _) => Failure::UnknownName,
+        (_, failure) => failure,
+    }
 }
 
 fn path_segment(text: &str) -> String {

@@ -1,26 +1,22 @@
 //! Resolution of a tag to the digest that all tasks of a service then run.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
-use std::time::Duration;
 
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
+use swarmr_io::registry::{DOCKER_HUB, Failure};
 use swarmr_protocol::image::{ImageHolder, ImageOrigin, select_holder, without_superseded};
 use swarmr_spec::{Digest, NodeId, image};
 
-use super::registry::{self, Repository, is_denial};
+use super::lookup::{Strictness, UNRESOLVED, ask_registry};
+use super::registry::{self, Repository, failure};
 use super::stack::resolve_for_stack;
 use crate::HandlerResult;
 use crate::context::Api;
 
-/// Deadline for the registry's response when a local build takes precedence, so the response can
-/// only add a warning. It is short, so that a cluster without internet access does not wait for
-/// Docker Hub.
-const ADVISORY_DEADLINE: Duration = Duration::from_secs(2);
 const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
 
 /// The image that a tag resolves to.
@@ -36,6 +32,12 @@ pub(crate) struct Resolution {
 /// `GET /distribution/{name}/json`, which clients call before they write a service.
 pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let wants_warnings = req.query.strict_flag("warnings")?;
+    // The fake engine has no registry that could answer later.
+    let strictness = if req.query.strict_flag("strict")? && !api.engine.is_fake() {
+        Strictness::Strict
+    } else {
+        Strictness::Lenient
+    };
     // Validate the name, because it becomes part of the path of an engine request.
     image::check_reference(name)
         .map_err(|error| ApiError::bad_request(format!("invalid reference format: {error}")))?;
@@ -52,8 +54,10 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
     let holders = api.control.image_holders(&image::familiar(name)).await;
     let resolution = match (req.query.get("cached-for"), req.query.get("stack")) {
         (Some(stack), _) => resolve_cached(api, &repository, name, &holders, stack).await,
-        (None, Some(stack)) => resolve_for_stack(api, &repository, name, holders, stack).await,
-        (None, None) => resolve(api, &repository, name, &holders).await,
+        (None, Some(stack)) => {
+            resolve_for_stack(api, &repository, name, holders, stack, strictness).await
+        }
+        (None, None) => resolve(api, &repository, name, &holders, strictness).await,
     };
     // Docker's client shows only the warnings of the service write that follows, so store the
     // warnings for that request unless the client requested them here.
@@ -77,25 +81,19 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
     reply::ok(&description)
 }
 
-/// Resolves a tag. In order of preference, the result is an image built or loaded on a manager, the
-/// registry's image, or an image on any node.
-pub(crate) async fn resolve(
+/// Resolves a tag to the registry's image, or else to one that the cluster has.
+pub(super) async fn resolve(
     api: &Api,
     repository: &Repository<'_>,
     name: &str,
     holders: &[ImageHolder],
+    strictness: Strictness,
 ) -> Result<Resolution, ApiError> {
     let resolver = Resolver::new(api, repository, name, holders);
-    let builds = resolver.builds();
-    let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
-    let limit = if builds.iter().any(is_certain) {
-        ADVISORY_DEADLINE
-    } else {
-        registry::DEADLINE
-    };
-    match repository.inspect(name, limit).await {
-        Ok(description) => resolver.with_registry(description, builds).await,
-        Err(error) => resolver.without_registry(error, &builds).await,
+    match ask_registry(api, repository, name, holders, strictness).await {
+        Ok(description) => Ok(resolver.with_registry(description)),
+        Err(error) if error.status == UNRESOLVED => Err(error),
+        Err(error) => resolver.without_registry(error, &resolver.builds()).await,
     }
 }
 
@@ -168,72 +166,26 @@ impl<'a> Resolver<'a> {
         builds
     }
 
-    async fn with_registry(
-        &self,
-        description: Value,
-        mut builds: Vec<&'a ImageHolder>,
-    ) -> Result<Resolution, ApiError> {
+    fn with_registry(&self, description: Value) -> Resolution {
         let name = &self.name;
         let host = &self.repository.host;
         let current: Option<Digest> = digest_in(&description).and_then(|it| it.parse().ok());
-        let is_current = |holder: &ImageHolder| current.is_some_and(|it| holder.is_known_as(it));
-        builds.retain(|holder| !is_current(holder));
-        for digest in self.unverified(&builds) {
-            if self.repository.has_manifest(digest).await {
-                builds.retain(|holder| self.origin(holder) != ImageOrigin::Unverified(digest));
-            }
-        }
-        let selected = select_holder(&builds, self.here)
-            .map_err(|error| ApiError::new(StatusCode::CONFLICT, error.to_string()))?;
-        if let Some(build) = selected {
-            let id = build.image;
-            let node = &build.hostname;
-            let mut resolution = self.resolve_to_holder(build);
-            resolution.warnings.push(format!(
-                "using {name}@{id}, which was built or loaded on node {node}, and not the image of \
-                 that name in registry {host}: to use the registry's, run \"docker pull {name}\" on {node}"
-            ));
-            return Ok(resolution);
-        }
-        let mut ignored = without_superseded(self.holders);
-        ignored.retain(|holder| !holder.is_trusted && !is_current(holder));
-        // Warn about only one ignored build, because checking each may cost a registry query.
-        let example = ignored.iter().find_map(|holder| match self.origin(holder) {
-            ImageOrigin::Local => Some((*holder, None)),
-            ImageOrigin::Unverified(digest) => Some((*holder, Some(digest))),
-            ImageOrigin::Registry | ImageOrigin::Untracked => None,
+        let ignored = without_superseded(self.holders).into_iter().find(|holder| {
+            self.origin(holder) == ImageOrigin::Local
+                && !current.is_some_and(|it| holder.is_known_as(it))
         });
-        let mut warnings = Vec::new();
-        if let Some((holder, manifest)) = example {
-            let is_pulled = match manifest {
-                Some(digest) => self.repository.has_manifest(digest).await,
-                None => false,
-            };
-            if !is_pulled {
-                warnings.push(format!(
-                    "using {name} of registry {host}, and not the build of that name on node {}, because \
-                     only a manager's build overrides a registry: to use it, load it on a manager or \
-                     specify {name}@{}",
-                    holder.hostname, holder.image
-                ));
-            }
-        }
-        Ok(Resolution {
+        let warning = ignored.map(|holder| {
+            format!(
+                "using {name} of registry {host}, and not the build of that name on node {}: to use \
+                 the build, specify {name}@{}",
+                holder.hostname, holder.image
+            )
+        });
+        Resolution {
             description,
             is_from_registry: true,
-            warnings,
-        })
-    }
-
-    /// Returns the distinct manifest digests for which only a registry query can show whether they
-    /// were pulled or built.
-    fn unverified(&self, holders: &[&ImageHolder]) -> BTreeSet<Digest> {
-        let origins = holders.iter().map(|holder| self.origin(holder));
-        let digests = origins.filter_map(|origin| match origin {
-            ImageOrigin::Unverified(digest) => Some(digest),
-            _ => None,
-        });
-        digests.collect()
+            warnings: Vec::from_iter(warning),
+        }
     }
 
     async fn without_registry(
@@ -252,13 +204,16 @@ impl<'a> Resolver<'a> {
         // Pulling by digest does not update the tag, so the image that a node has under the tag may
         // be older than the one that services run.
         let is_build = tagged.is_some_and(|holder| self.origin(holder) == ImageOrigin::Local);
-        let deployed = if is_build {
+        // A build replaces the registry's image only if the registry is known to lack the name.
+        let deployed = if is_build && failure(&error) == Failure::UnknownName {
             None
         } else {
             self.deployed().await.filter(|(_, deployed)| {
                 // A creation time of zero means that the engine did not report one.
                 let created = deployed.created_at();
-                created.0 == 0 || tagged.is_none_or(|tagged| created >= tagged.created_at())
+                is_build
+                    || created.0 == 0
+                    || tagged.is_none_or(|tagged| created >= tagged.created_at())
             })
         };
         let (mut resolution, used) = match (deployed, tagged) {
@@ -277,7 +232,7 @@ impl<'a> Resolver<'a> {
         // Docker Hub responds with "access denied" for repositories that do not exist.
         let is_unpublished = !resolution.is_from_registry
             && (error.status == StatusCode::NOT_FOUND
-                || (is_build && host == "docker.io" && is_denial(&error)));
+                || (is_build && host == DOCKER_HUB && failure(&error) == Failure::Denied));
         if !is_unpublished && self.cached_for.is_none() {
             let digest = digest_in(&resolution.description).unwrap_or_default();
             let warning = format!(

@@ -1,8 +1,6 @@
 //! Resolves the name of an image that a stack can build itself, when it is deployed without building.
 //! All stacks from one Compose file build under the same name, so the tag on a node may be anyone's.
 
-use std::time::Duration;
-
 use hyper::StatusCode;
 use swarmr_http_server::error::ApiError;
 use swarmr_protocol::image::ImageHolder;
@@ -10,13 +8,10 @@ use swarmr_spec::{Digest, ServiceSpec, image};
 use swarmr_state::State;
 use swarmr_state::objects::release::ReleaseStatus;
 
+use super::lookup::{Strictness, UNRESOLVED, ask_registry};
 use super::registry::Repository;
 use super::resolve::{Resolution, resolve};
 use crate::context::Api;
-
-/// Deadline for the registry when the name is probably only that of a build. A cluster without internet
-/// access would otherwise wait for minutes.
-const REGISTRY_DEADLINE: Duration = Duration::from_secs(15);
 
 pub(super) async fn resolve_for_stack(
     api: &Api,
@@ -24,6 +19,7 @@ pub(super) async fn resolve_for_stack(
     name: &str,
     holders: Vec<ImageHolder>,
     stack: &str,
+    strictness: Strictness,
 ) -> Result<Resolution, ApiError> {
     let state = api.read_unrestricted().await?;
     let familiar = image::familiar(name);
@@ -40,15 +36,15 @@ pub(super) async fn resolve_for_stack(
             && (is_deployed || foreign.iter().any(|it| holder.is_known_as(*it)))
     };
     let Some(build) = holders.iter().find(|it| is_excluded(it)) else {
-        return resolve(api, repository, name, &holders).await;
+        return resolve(api, repository, name, &holders, strictness).await;
     };
-    match repository.inspect(name, REGISTRY_DEADLINE).await {
+    match ask_registry(api, repository, name, &holders, strictness).await {
         Ok(description) => Ok(Resolution {
             description,
             is_from_registry: true,
             warnings: Vec::new(),
         }),
-        Err(error) if is_deployed => Err(error),
+        Err(error) if is_deployed || error.status == UNRESOLVED => Err(error),
         Err(_) => Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(

@@ -132,12 +132,16 @@ impl<'a> Draft<'a> {
         errors.is_empty().then_some(spec).ok_or(errors)
     }
 
-    /// Pins a new image to its digest, as the CLI does. Returns warnings.
-    async fn resolve(&self, api: &InProcessClient, spec: &mut ServiceSpec) -> Vec<String> {
+    /// Pins a new image to its digest, as the CLI does. Returns warnings, or why the form cannot be applied.
+    async fn resolve(
+        &self,
+        api: &InProcessClient,
+        spec: &mut ServiceSpec,
+    ) -> Result<Vec<String>, String> {
         let current = &self.base.task_template.container_spec.image;
         let is_new = spec.task_template.container_spec.image != *current;
         if !is_new && !self.resolves {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let mut pinned = spec.clone();
         if !is_new {
@@ -148,14 +152,23 @@ impl<'a> Draft<'a> {
             let mut warnings = warnings.lock();
             warnings.push(text.to_owned());
         };
-        match pin(&api.client(), &mut pinned, warn).await {
+        match pin(&api.client(), &mut pinned, true, warn).await {
             // The form does not show the images of the other containers, so they stay as they are.
             Ok(()) => spec.task_template = pinned.task_template,
-            Err(why) if is_new => warn(&unpinned_warning(&why)),
-            Err(why) => warn(&format!("warning: {why}; the service keeps {current}")),
+            Err(why) if why.is_fatal => {
+                return Err(format!(
+                    "{}; try again, or name the image with its digest",
+                    why.reason
+                ));
+            }
+            Err(why) if is_new => warn(&unpinned_warning(&why.reason)),
+            Err(why) => warn(&format!(
+                "warning: {}; the service keeps {current}",
+                why.reason
+            )),
         }
 
-        warnings.into_inner()
+        Ok(warnings.into_inner())
     }
 
     /// Returns the API requests for the change and for its dry run.
@@ -213,7 +226,13 @@ pub(crate) async fn submit(
         Ok(spec) => spec,
         Err(errors) => return page::render(ui_user, &draft, &Outcome { errors, ..outcome }),
     };
-    outcome.warnings = draft.resolve(api, &mut spec).await;
+    match draft.resolve(api, &mut spec).await {
+        Ok(warnings) => outcome.warnings = warnings,
+        Err(error) => {
+            outcome.errors.insert(Field::Image, error);
+            return page::render(ui_user, &draft, &outcome);
+        }
+    }
     let differences = difference::between(&draft, &spec);
     let applies = form.get("do") == Some("apply");
     let previewed: Option<u64> = form.get("previewed").and_then(|it| it.parse().ok());

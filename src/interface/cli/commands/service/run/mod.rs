@@ -14,7 +14,9 @@ use std::path::Path;
 
 use swarmr_api_types::Service;
 use swarmr_client::api;
-use swarmr_client::deploy::{ChangeLog, DeployMode, DeployedService, Reporter, deploy_service};
+use swarmr_client::deploy::{
+    ChangeLog, DeployMode, DeployedService, Reporter, deploy_service, pin_deployed,
+};
 use swarmr_compose::Folder;
 use swarmr_spec::FailureAction;
 use swarmr_spec::container::Mount;
@@ -63,8 +65,15 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
     let routing = swarm.spec.routing();
     let needs_this_node = resolve_paths(context, &mut args.volume)?;
     translate(&mut args, &name, routing)?;
+    // All images are resolved together below, as those of a stack are.
+    let resolves = !std::mem::replace(&mut args.service.common.no_resolve_image, true);
     let (context, mut spec) = create::prepare(context, &mut args.service).await?;
     let context = &context;
+    if resolves {
+        let main = spec.task_template.container_spec.image.clone();
+        let built = args.service.is_image_built.then_some(main.as_str());
+        pin_deployed(&context.client, &mut spec, built, |text| context.say(text)).await?;
+    }
     complete(context, &mut spec, needs_this_node).await?;
     let urls: Vec<String> = spec.routes().iter().map(|it| routing.url(it)).collect();
     let is_scaled_to_zero = spec.replicas() == Some(0) && spec.autoscale().is_none();
