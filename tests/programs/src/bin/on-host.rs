@@ -5,18 +5,21 @@
 //!
 //! `--peer` adds a second host of the same kind. Its socket is `PEER_DOCKER_HOST`. The hosts'
 //! addresses are `HOST_ADDRESS` and `PEER_ADDRESS`.
+//!
+//! With `--reboot`, the first host loses power once the command has succeeded. When it is up again,
+//! the command runs a second time, with `HOST_REBOOTED` set.
 
 use std::io;
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::thread;
 
 use anyhow::{Context, Result, bail};
 use testhosts::{Hosts, Setup};
 
-const USAGE: &str = "on-host --swarmr PATH|--engine [--peer] COMMAND [WORD...]";
+const USAGE: &str = "on-host --swarmr PATH|--engine [--peer|--reboot] COMMAND [WORD...]";
 const PEER_SOCKET: &str = "/run/peer.sock";
 
 fn main() -> ExitCode {
@@ -37,7 +40,9 @@ fn run() -> Result<ExitCode> {
         _ => bail!(USAGE),
     };
     let has_peer = args.next_if_eq("--peer").is_some();
+    let reboots = !has_peer && args.next_if_eq("--reboot").is_some();
     let program = args.next().context(USAGE)?;
+    let words: Vec<String> = args.collect();
     // Docker's own swarm mode refuses engines whose containers outlive them.
     let setup = Setup {
         swarmr: swarmr.clone(),
@@ -52,20 +57,36 @@ fn run() -> Result<ExitCode> {
         }
         None => "/run/docker.sock",
     };
-    let mut command = hosts[0].command()?;
-    command.env("HOST_ADDRESS", hosts[0].address().to_string());
+    let host = &hosts[0];
+    let new_command = || -> Result<Command> {
+        let mut command = host.command()?;
+        command
+            .arg(&program)
+            .args(&words)
+            .env("HOST_ADDRESS", host.address().to_string())
+            .env("DOCKER_HOST", format!("unix://{socket}"));
+        Ok(command)
+    };
+    let mut command = new_command()?;
     if has_peer {
-        relay(&hosts[0].path(PEER_SOCKET)?, hosts[1].path(socket)?)?;
+        relay(&host.path(PEER_SOCKET)?, hosts[1].path(socket)?)?;
         command
             .env("PEER_DOCKER_HOST", format!("unix://{PEER_SOCKET}"))
             .env("PEER_ADDRESS", hosts[1].address().to_string());
     }
-    let status = command
-        .arg(&program)
-        .args(args)
-        .env("DOCKER_HOST", format!("unix://{socket}"))
-        .status()
-        .with_context(|| format!("run {program}"))?;
+    let mut status = command.status().with_context(|| format!("run {program}"))?;
+    if reboots && status.success() {
+        host.power_off()?;
+        host.power_on()?;
+        host.start_engine()?;
+        if swarmr.is_some() {
+            host.start_daemon(&[])?;
+        }
+        status = new_command()?
+            .env("HOST_REBOOTED", "1")
+            .status()
+            .with_context(|| format!("run {program} after the reboot"))?;
+    }
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
