@@ -27,10 +27,10 @@ def problems_of(case: Case, result: Result) -> list[str]:
 
 
 def table_problems(cited: set[str], ignored: set[str]) -> list[str]:
-    rows = {subject for subject in table.subjects() if subject.startswith("Compose: ")}
+    rows = table.subjects(table.COMPOSE_FILES)
     section = MANUAL.read_text().partition("### Keys without effect")[2].partition("\n#")[0]
     return [
-        *(f"the table of differences lacks {subject!r}" for subject in table.missing(cited)),
+        *(f"the table of differences lacks {subject!r}" for subject in table.missing(table.COMPOSE_FILES, cited)),
         *(f"no case shows the difference {subject!r}" for subject in sorted(rows - cited)),
         *(f"{MANUAL.name} does not list the ignored key {key}" for key in sorted(ignored) if f"{key}`" not in section),
     ]

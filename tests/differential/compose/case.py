@@ -6,14 +6,13 @@ from dataclasses import dataclass, field, replace
 
 MAIN = "compose.yml"
 
-OVERRIDE_FILE = "Compose: `compose.override.yml`"
-RESTART = "Compose: no restart policy"
-IGNORED_KEYS = "Compose: keys for a single host"
-SWARM_RULES = "Compose: Swarm's rules"
-SCALARS = "Compose: values"
-STRICTER = "Compose: stricter checks"
-LENIENT = "Compose: more files are accepted"
-UNSUPPORTED = "Not supported"
+OVERRIDE_FILE = "`compose.override.yml`"
+RESTART = "No restart policy"
+IGNORED_KEYS = "Keys for a single host"
+SWARM_RULES = "Swarm's rules"
+SCALARS = "Values"
+STRICTER = "Stricter checks"
+LENIENT = "More files are accepted"
 
 
 @dataclass(frozen=True)

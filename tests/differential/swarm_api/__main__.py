@@ -54,7 +54,8 @@ def record(file: str, *sections: str) -> int:
 
 def judge(swarm: Json, swarmr: Json) -> int:
     failures = [f"no case uses `docker {it}`" for it in swarm["uncovered"]]
-    failures += [f"the guide has no subject {it!r}" for it in table.missing(it.subject for it in INTENDED)]
+    missing = table.missing(table.SWARM, (it.subject for it in INTENDED))
+    failures += [f"the guide has no subject {it!r}" for it in missing]
     declared = [it for it in INTENDED if swarm["minor"] in it.versions]
     required = [it for it in declared if it.needs is None or it.needs in swarmr.get("host", [])]
     unused = {it: {*it.names(), *it.changes} for it in required}
