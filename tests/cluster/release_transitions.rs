@@ -65,10 +65,12 @@ fn a_migration_is_awaited_through_an_unchanged_service() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let file = |migration: &str, web: &str| {
+        let mut web = service(web, None);
+        web["depends_on"] = json!({"api": {"condition": "service_healthy"}});
         json!({
             "migrate": service(migration, None),
-            "grants": service("once:1", Some("migrate")),
-            "web": service(web, Some("grants")),
+            "api": service("api:1", Some("migrate")),
+            "web": web,
         })
     };
     deploy(node, "-q", &file("once:1", "web:1"))?;

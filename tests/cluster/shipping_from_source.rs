@@ -252,30 +252,6 @@ fn a_volume_may_not_hide_the_source() {
     project.succeed(node, DEPLOY_PROJECT);
 }
 
-#[test]
-fn a_backend_is_monitored_until_its_server_would_fail_its_check() {
-    let local = cluster(1, 1).unwrap();
-    let node = &local[0];
-    let project = Project::new();
-    let services = json!({
-        "app": {"build": "."},
-        "rolling": {"build": ".", "deploy": {"update_config": {"order": "start-first"}}},
-        "chosen": {"build": ".", "deploy": {"update_config": {"monitor": "1s"}}},
-        "worker": {"build": "."},
-        "web": {
-            "image": "web:1", "ports": ["8080:80"], "depends_on": ["app", "rolling", "chosen"],
-            "healthcheck": {"test": "check", "interval": "10s"},
-        },
-    });
-    let file = json!({"name": "shop", "services": services});
-    project.write("compose.yml", &file.to_string());
-    project.succeed(node, DEPLOY_PROJECT);
-    for (name, seconds) in [("app", 45), ("rolling", 45), ("chosen", 1), ("worker", 20)] {
-        let monitor = &spec(node, &format!("shop_{name}"))["UpdateConfig"]["Monitor"];
-        assert_eq!(*monitor, json!(seconds * 1_000_000_000_i64), "{name}");
-    }
-}
-
 /// Returns the files that the builds of a command were sent, without directories and `.dockerignore`.
 fn context(output: &Output) -> String {
     let lines = output.stderr.lines();

@@ -108,6 +108,8 @@ impl Evaluation<'_> {
             let service = it.service;
             if !it.detail.is_empty() {
                 absent.push(format!("optional {}", it.message()));
+            } else if self.is_still_due(service) {
+                absent.push(format!("optional service {} has not run", service.name()));
             } else if has_done_its_work(self.state, service) {
                 completed.insert(service.id);
             } else if self.state.has_completed(service) && service.spec.schedule().is_none() {
@@ -116,6 +118,21 @@ impl Evaluation<'_> {
         }
         let message = absent.join("; ");
         Some(ReleaseVerdict::Succeeded { completed, message })
+    }
+
+    /// Returns whether a skipped job had failed in the release whose spec it has.
+    fn is_still_due(&self, service: &Service) -> bool {
+        let earlier = self
+            .state
+            .stack_history(self.active.stack)
+            .and_then(|history| match self.active.release.rollback_to {
+                Some(number) => history.release(number),
+                None => history.last_success(),
+            });
+        let released = earlier.and_then(|it| it.service(service.name()));
+        service.is_skipped()
+            && self.state.is_optional(service)
+            && released.is_some_and(|it| !it.has_completed)
     }
 
     /// The tasks of a service say little until the planner has reacted to its latest change.

@@ -127,13 +127,22 @@ impl Planner<'_> {
         );
         let has_stopped =
             || final_tasks(service, self.state).next().is_some() && self.state.must_run(service);
+        // Only an optional job can have failed in a release that succeeded.
+        let is_due = || {
+            let released = self.state.last_released(service);
+            service.is_skipped()
+                && self.state.is_optional(service)
+                && released.is_some_and(|it| !it.has_completed)
+        };
         let reason = match &run.follows {
             _ if !self.retries => return None,
             _ if run.is_skipped => has_failed.then_some("its failure is cleared")?,
             _ if service.is_skipped() && self.options.run_migrations => {
                 "it was skipped, so it runs now"
             }
-            _ if has_failed && service.job.is_some() => "its last run failed, so it runs again",
+            _ if is_due() || (has_failed && service.job.is_some()) => {
+                "its last run failed, so it runs again"
+            }
             _ if has_failed && can_resume(service) => "its update has failed, so it is tried again",
             _ if has_failed => "it has failed, so it runs again",
             Some(other) if !service.stopped => {

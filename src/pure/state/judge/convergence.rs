@@ -146,7 +146,7 @@ impl State {
     }
 
     /// Returns whether other services depend on this one, but none requires it.
-    fn is_optional(&self, service: &Service) -> bool {
+    pub fn is_optional(&self, service: &Service) -> bool {
         let dependencies = self.dependents(service).flat_map(ServiceSpec::depends_on);
         let mut own = dependencies
             .filter(|it| it.service == service.name())
