@@ -182,6 +182,16 @@ impl Attacker {
             Request::InspectRelease => ControlRequest::InspectRelease(
                 swarmr_protocol::release::ReleaseQuery::Exits(Vec::new()),
             ),
+            Request::Import => {
+                ControlRequest::Import(Box::new(swarmr_protocol::import::ImportRequest {
+                    project: "shop".to_owned(),
+                    step: swarmr_spec::import::ImportStep::Settle,
+                    login: None,
+                }))
+            }
+            Request::StackOutcome => ControlRequest::StackOutcome {
+                stack: "shop".to_owned(),
+            },
             Request::HandOverImages => ControlRequest::HandOverImages,
             Request::RetainedLogs => {
                 ControlRequest::RetainedLogs(swarmr_protocol::logs::LogFilter::All)

@@ -11,6 +11,7 @@ use swarmr_protocol::image::{
     self, Found, HeldImage, ImageContents, ImageDetails, ImageLayer, ImagePlatform, LayerOffer,
     Provenance,
 };
+use swarmr_protocol::import::{ImportRequest, StackOutcome};
 use swarmr_protocol::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
@@ -35,6 +36,7 @@ use swarmr_protocol::volume::{
     TransferRequest, VolumeUser,
 };
 use swarmr_spec::extension::PortBinding;
+use swarmr_spec::import::{ComposeContainer, ComposeMount, ComposeProject, ImportOrder, ImportProgress, ImportStep, ImportTransfer};
 use swarmr_spec::protection::SnapshotCommand;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{
@@ -108,6 +110,13 @@ fn call_format_is_compatible_with_releases() {
         purpose: PortPurpose::Mesh,
     };
     let conflict = |holder| PortConflict { claim, holder };
+    let import = |step| {
+        ControlRequest::Import(Box::new(ImportRequest {
+            project: text("shop"),
+            step,
+            login: None,
+        }))
+    };
     let requests = [
         ControlRequest::Ping,
         ControlRequest::Propose(Box::new(Op::RemoveNode {
@@ -216,6 +225,19 @@ fn call_format_is_compatible_with_releases() {
         }),
         ControlRequest::InspectRelease(ReleaseQuery::Traffic(vec![claim.service])),
         ControlRequest::InspectRelease(ReleaseQuery::Ports(vec![claim])),
+        import(ImportStep::Inspect(text("/srv/shop"))),
+        import(ImportStep::Fetch(text("web:1"))),
+        import(ImportStep::Begin(ImportOrder {
+            stages: vec![vec![text("4af")]],
+            transfers: vec![ImportTransfer::default()],
+        })),
+        import(ImportStep::Progress),
+        import(ImportStep::Hold),
+        import(ImportStep::Released),
+        import(ImportStep::Settle),
+        ControlRequest::StackOutcome {
+            stack: text("shop"),
+        },
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -369,6 +391,15 @@ fn call_format_is_compatible_with_releases() {
             conflict(PortHolder::Container(text("web"))),
             conflict(PortHolder::Process(Some(text("nginx (process 7)")))),
         ])),
+        ControlResponse::ComposeProject(Box::new(ComposeProject {
+            containers: vec![ComposeContainer {
+                mounts: vec![ComposeMount::default()],
+                ..ComposeContainer::default()
+            }],
+            import: Some(ImportProgress::default()),
+            ..ComposeProject::default()
+        })),
+        ControlResponse::StackOutcome(StackOutcome::Deployed),
     ];
     check_all_variants_as(
         &mut group,

@@ -27,6 +27,7 @@ pub mod format;
 pub mod host_problem;
 pub mod http_route;
 pub mod image;
+pub mod import;
 pub mod info;
 pub mod job;
 pub mod load;

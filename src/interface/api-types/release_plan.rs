@@ -9,7 +9,7 @@ use serde_json::Value;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::selector::SelectorServiceSpec;
-use swarmr_spec::{Nanos, ServiceSpec};
+use swarmr_spec::{Nanos, NodeId, ServiceSpec};
 
 use crate::NetworkCreate;
 use crate::release::StackRelease;
@@ -115,6 +115,10 @@ pub struct ReleaseOptions {
     /// Refuse the request unless its plan has this digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan_digest: Option<String>,
+    /// Refuse the request unless this node has stopped the Docker Compose project of the stack's name, and
+    /// still waits for its release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub imports_from: Option<NodeId>,
 }
 
 /// What a request would do.

@@ -14,7 +14,7 @@ use swarmr_http_server::error::{ApiError, engine_message};
 use swarmr_spec::service::Platform;
 use swarmr_spec::{Digest, build, image};
 
-use super::{BuildJob, Image, failed, parse_id, session};
+use super::{BuildJob, EventSender, Image, failed, parse_id, session};
 
 const CALL_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -25,12 +25,28 @@ struct InspectedImage {
     architecture: String,
 }
 
-/// Gives the image its permanent name and then `name`.
-pub(super) async fn name_image(engine: &Engine, id: Digest, name: &str) -> Result<Image, ApiError> {
+/// Gives the image its permanent name, and then `name` unless Docker Compose uses that. Compose would
+/// otherwise replace its containers with the build, which is not meant for them.
+pub(super) async fn name_image(
+    engine: &Engine,
+    id: Digest,
+    name: &str,
+    events: &EventSender,
+) -> Result<Image, ApiError> {
     let inspected = get(engine, &format!("/images/{id}/json")).await?;
     let inspected: InspectedImage =
         serde_json::from_value(inspected).map_err(|error| engine.broken(error))?;
-    for name in [build::permanent_name(name, id).as_str(), name] {
+    let permanent = build::permanent_name(name, id);
+    let mut names = vec![permanent.as_str()];
+    if is_used_by_compose(engine, name).await? {
+        let line = format!(
+            "{name} is left as it is, because containers of Docker Compose use it; this build is {permanent}"
+        );
+        events.output(line).await;
+    } else {
+        names.push(name);
+    }
+    for name in names {
         let (repository, tag) = name.rsplit_once(':').unwrap_or((name, "latest"));
         let path = format!(
             "/images/{id}/tag?repo={}&tag={}",
@@ -44,6 +60,32 @@ pub(super) async fn name_image(engine: &Engine, id: Digest, name: &str) -> Resul
         os: inspected.os,
     };
     Ok(Image { id, platform })
+}
+
+async fn is_used_by_compose(engine: &Engine, name: &str) -> Result<bool, ApiError> {
+    let filters = serde_json::json!({"label": ["com.docker.compose.container-number"]});
+    let path = format!(
+        "/containers/json?all=1&filters={}",
+        encode(&filters.to_string())
+    );
+    let listed = get(engine, &path).await?;
+    for container in listed.as_array().map_or(&[][..], Vec::as_slice) {
+        let mut used = container["Image"].as_str().unwrap_or_default().to_owned();
+        // The list has the ID in place of a tag that has moved since.
+        if used.starts_with("sha256:") {
+            let id = container["Id"].as_str().unwrap_or_default();
+            let inspected = get(engine, &format!("/containers/{id}/json")).await;
+            let inspected = inspected.unwrap_or_default();
+            used = inspected["Config"]["Image"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned();
+        }
+        if !used.contains('@') && image::familiar(&used) == image::familiar(name) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the permanent name of an earlier build, which no other build can take.

@@ -222,7 +222,7 @@ async fn run_on_engine(
         }
         None => classic::build(engine, &job, context, events).await?,
     };
-    images::name_image(engine, id, &job.request.name).await
+    images::name_image(engine, id, &job.request.name, events).await
 }
 
 /// Returns the lines of a response, or its error.

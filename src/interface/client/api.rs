@@ -14,6 +14,7 @@ use swarmr_api_types::doctor::NodeReport;
 use swarmr_api_types::drill::Drill;
 use swarmr_api_types::http_route::{CertificateRenewal, RouteCa, RouteInfo};
 use swarmr_api_types::image::{ImageHandover, ImageList, ImageRemoved, ImagesPruned};
+use swarmr_api_types::import::ProjectOnNode;
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::network::Pruned;
@@ -34,6 +35,7 @@ use swarmr_api_types::{
     Config, Created, EngineVersion, Network, NetworkCreated, Node, Renewed, RunStarted, Secret,
     Service, ServiceUpdated, Swarm, Task, UnlockKey,
 };
+use swarmr_spec::import::ComposeProject;
 
 use crate::Request;
 
@@ -124,6 +126,8 @@ endpoints! {
         status(name): GET "/swarmr/v1/stacks/{name}" => StackStatus;
         plan(name): POST "/swarmr/v1/stacks/{name}/plan" => ReleasePlan;
         apply(name): POST "/swarmr/v1/stacks/{name}/apply" => ReleaseCreated;
+        compose_project(name): GET "/swarmr/v1/stacks/{name}/import" => Vec<ProjectOnNode>;
+        import(name): POST "/swarmr/v1/stacks/{name}/import" => ComposeProject;
         drill(name): GET "/swarmr/v1/stacks/{name}/drill" => Drill;
         request_drill(name): POST "/swarmr/v1/stacks/{name}/drill" => Requested;
     }

@@ -15,6 +15,7 @@ use swarmr_io::pipe::Pipe;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use swarmr_protocol::image::copies::StrandedImage;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_protocol::import::ImportRequest;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::slot::{SlotRequest, SlotResponse};
@@ -23,6 +24,7 @@ use swarmr_protocol::status::{
 };
 use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, UpgradeStep};
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
+use swarmr_spec::import::ComposeProject;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{
     Availability, ClusterSpec, NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp, UnlockKey,
@@ -249,6 +251,16 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         _dry_run: bool,
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
         Ok(Vec::new())
+    }
+
+    /// Performs a step of importing a Docker Compose project on a node.
+    async fn import(
+        &self,
+        _node: &Node,
+        _request: ImportRequest,
+        _time_limit: std::time::Duration,
+    ) -> Result<ComposeProject, NodeRequestError> {
+        Err(NodeRequestError::new("this daemon imports no projects"))
     }
 
     /// Lists the logs that a node has retained of removed containers.

@@ -46,6 +46,6 @@ pub use worker::memory::clear_memory;
 
 pub use network::desired::{Paths, Underlay};
 pub use store::{SEALED, StoreError, Vault};
-pub use volumes::described_volumes;
+pub use volumes::{StackOutcomes, described_volumes};
 pub use worker::sockets::{SocketError, TaskSockets};
 pub use worker::storage::TaskStorage;

@@ -5,6 +5,7 @@ use futures::future::join_all;
 use swarmr_net::identity::requested_key;
 use swarmr_protocol::control::{ControlRequest, ControlResponse, PROPOSALS_MAX};
 use swarmr_protocol::image::NeededImages;
+use swarmr_protocol::import::StackOutcome;
 use swarmr_spec::{Nanos, NodeId, Role};
 use swarmr_state::Reply;
 use swarmr_state::command::{NodeObservation, Op};
@@ -74,6 +75,10 @@ pub(crate) async fn answer(
             Ok(state) => ControlResponse::NeededImages(NeededImages::for_node(&state, from)),
             Err(unavailable) => ControlResponse::Refused(unavailable.to_string()),
         },
+        ControlRequest::StackOutcome { stack } => match store.read().await {
+            Ok(state) => ControlResponse::StackOutcome(StackOutcome::of(&state, &stack)),
+            Err(unavailable) => ControlResponse::Refused(unavailable.to_string()),
+        },
         ControlRequest::Ping
         | ControlRequest::PruneImages { .. }
         | ControlRequest::PrepareBuild { .. }
@@ -86,6 +91,7 @@ pub(crate) async fn answer(
         | ControlRequest::RetainedLogPart { .. }
         | ControlRequest::Examine { .. }
         | ControlRequest::InspectRelease(_)
+        | ControlRequest::Import(_)
         | ControlRequest::Images
         | ControlRequest::RemoveImage { .. }
         | ControlRequest::Volumes

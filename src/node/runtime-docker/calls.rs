@@ -32,6 +32,7 @@ use swarmr_runtime::{
 };
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_spec::import::ComposeProject;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::LocalNetwork;
 use swarmr_state::objects::node::NodeDescription;
@@ -43,7 +44,7 @@ use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
 use crate::traffic::KernelTraffic;
 use crate::{
-    Client, Docker, disruptions, exit, images, logs, observe, probe, published_ports, response,
+    Client, Docker, compose, disruptions, exit, images, logs, observe, probe, published_ports, response,
     sandbox, standalone, volumes,
 };
 
@@ -502,6 +503,19 @@ impl Runtime for Docker {
 
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         volumes::users(&*self.client().await?, name).await
+    }
+
+    async fn compose_project(&self, name: &str) -> Result<ComposeProject, RuntimeError> {
+        compose::project(&*self.client().await?, name).await
+    }
+
+    async fn set_restart_policy(
+        &self,
+        container: &str,
+        policy: &str,
+        max_restarts: i64,
+    ) -> Result<(), RuntimeError> {
+        compose::set_restart_policy(&*self.client().await?, container, policy, max_restarts).await
     }
 
     async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {

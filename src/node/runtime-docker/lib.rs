@@ -8,6 +8,7 @@
 //! `observe`, `exit` and `error` interpret the engine's responses, and `sandbox` generates the sandbox's image.
 
 mod calls;
+mod compose;
 mod create_body;
 mod directories;
 mod disruptions;

@@ -13,6 +13,7 @@ use futures::stream::BoxStream;
 use swarmr_protocol::release::{RESPONSE_TIMEOUT, RouteRequest};
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_spec::import::ComposeProject;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::LocalNetwork;
 use swarmr_state::objects::node::NodeDescription;
@@ -410,6 +411,21 @@ impl Runtime for Bounded {
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         let call = self.inner.volume_users(name);
         within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn compose_project(&self, name: &str) -> Result<ComposeProject, RuntimeError> {
+        let call = self.inner.compose_project(name);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn set_restart_policy(
+        &self,
+        container: &str,
+        policy: &str,
+        max_restarts: i64,
+    ) -> Result<(), RuntimeError> {
+        let call = self.inner.set_restart_policy(container, policy, max_restarts);
+        within("update container", self.deadlines.change, call).await
     }
 
     async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {

@@ -34,6 +34,7 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarmr_protocol::release::RouteRequest;
 use swarmr_spec::extension::{MetricsEndpoint, PortBinding};
+use swarmr_spec::import::ComposeProject;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::subnet6::Subnet6;
@@ -352,6 +353,24 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Lists the writable mounts of all running containers.
     async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {
         Ok(Vec::new())
+    }
+
+    /// Returns the containers and the subnets of a Docker Compose project. All their volumes count as
+    /// named. The default implementation is for engines that run only tasks.
+    async fn compose_project(&self, _name: &str) -> Result<ComposeProject, RuntimeError> {
+        Ok(ComposeProject::default())
+    }
+
+    /// Sets the engine's own restart policy, such as `always`, for a container that is no task.
+    async fn set_restart_policy(
+        &self,
+        container: &str,
+        _policy: &str,
+        _max_restarts: i64,
+    ) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine has no restart policy for {container}"
+        )))
     }
 
     /// Yields whenever a volume may have been created or removed. Ends when the engine goes away.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use swarmr_spec::import::ComposeProject;
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec::{self, DecodeError, EncodeError};
@@ -11,6 +12,7 @@ use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 use crate::examination::DriftReport;
 use crate::image::copies::StrandedImage;
 use crate::image::{HeldImage, NeededImages};
+use crate::import::{ImportRequest, StackOutcome};
 use crate::logs::{LogFilter, RetainedLog};
 use crate::release::{ReleaseFacts, ReleaseQuery};
 use crate::slot::{SlotRequest, SlotResponse};
@@ -126,6 +128,10 @@ pub enum ControlRequest {
     Slots(Box<SlotRequest>),
     /// From the leader to any node: report a fact that the verdict on a release depends on.
     InspectRelease(ReleaseQuery),
+    /// From a manager to any node: perform a step of importing a Docker Compose project.
+    Import(Box<ImportRequest>),
+    /// From a node that has stopped such a project to a manager: report what has become of its stack.
+    StackOutcome { stack: String },
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -180,6 +186,8 @@ pub enum ControlResponse {
     StateDigest(Option<u64>),
     Slots(SlotResponse),
     ReleaseFacts(ReleaseFacts),
+    ComposeProject(Box<ComposeProject>),
+    StackOutcome(StackOutcome),
 }
 
 /// The result of probing a node at its recorded address.

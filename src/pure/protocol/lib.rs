@@ -22,6 +22,7 @@ pub mod control;
 pub mod engine;
 pub mod examination;
 pub mod image;
+pub mod import;
 pub mod join;
 pub mod load;
 pub mod logs;

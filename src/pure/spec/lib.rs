@@ -31,6 +31,7 @@ pub mod generic;
 pub mod host_directory;
 pub mod id;
 pub mod image;
+pub mod import;
 pub mod job_policy;
 pub mod json_size;
 pub mod kubernetes;

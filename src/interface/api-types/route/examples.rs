@@ -33,6 +33,8 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("GET", "/swarmr/v1/stacks/a"),
     ("POST", "/swarmr/v1/stacks/a/plan"),
     ("POST", "/swarmr/v1/stacks/a/apply"),
+    ("GET", "/swarmr/v1/stacks/a/import"),
+    ("POST", "/swarmr/v1/stacks/a/import"),
     ("GET", "/swarmr/v1/stacks/a/drill"),
     ("POST", "/swarmr/v1/stacks/a/drill"),
     ("GET", "/swarmr/v1/stacks/a/releases"),

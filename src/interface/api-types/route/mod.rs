@@ -66,6 +66,8 @@ pub enum Route {
     StackStatus(String),
     StackPlan(String),
     StackApply(String),
+    ImportSurvey(String),
+    ImportStep(String),
     DrillInspect(String),
     DrillRequest(String),
     ReleaseList(String),

@@ -20,6 +20,7 @@ use crate::doctor::NodeReport;
 use crate::drill::Drill;
 use crate::http_route::{CertificateRenewal, RouteCa, RouteInfo};
 use crate::image::{ImageHandover, ImageList, ImageRemoved, ImagesPruned};
+use crate::import::ProjectOnNode;
 use crate::load::LoadReport;
 use crate::namespace::Namespace;
 use crate::network::Pruned;
@@ -47,6 +48,7 @@ use crate::{
 use hyper::StatusCode;
 use serde_json::Value;
 use swarmr_spec::namespace::NamespaceSpec;
+use swarmr_spec::import::{ComposeProject, ImportStep};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::remote::ClientRole::{Admin, Operator, Viewer};
 use swarmr_spec::selector::SelectorServiceSpec;
@@ -350,6 +352,16 @@ fn services() -> Vec<Endpoint> {
                 .accepts::<ReleaseRequest>()
                 .status(StatusCode::CREATED)
                 .returns::<ReleaseCreated>()),
+        get("/swarmr/v1/stacks/{}/import", Operator).to(|it| Route::ImportSurvey(it.name()),
+            || summary("Returns what each node has of the Docker Compose project with a stack's name.")
+                .text("directory", "Also looks for this directory on the nodes. Requires the admin role.")
+                .returns::<Vec<ProjectOnNode>>()),
+        post("/swarmr/v1/stacks/{}/import", Admin).to(|it| Route::ImportStep(it.name()),
+            || summary("Performs one step of importing that project on a node.")
+                .text("node", "The project's node.")
+                .required()
+                .accepts::<ImportStep>()
+                .returns::<ComposeProject>()),
         get("/swarmr/v1/stacks/{}/drill", Viewer).namespaced().to(|it| Route::DrillInspect(it.name()),
             || summary("Returns the progress and the last result of a stack's drills.").returns::<Drill>()),
         post("/swarmr/v1/stacks/{}/drill", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::DrillRequest(it.name()),

@@ -10,6 +10,7 @@ use swarmr_api_types::release_plan::{
 };
 use swarmr_compose::{Stack, StackFile, advice_with_keys};
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::ServiceSpec;
 use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::release::{MAX_SOURCE_BYTES, ReleaseSource};
@@ -154,6 +155,17 @@ impl Plan {
             .stack
             .as_ref()
             .is_none_or(|it| !it.services.is_empty())
+    }
+
+    /// Returns the services of a deployment, with their pinned images.
+    pub fn services(&self) -> &[ServiceSpec] {
+        self.request.stack.as_ref().map_or(&[][..], |it| it.services.as_slice())
+    }
+
+    /// Returns the registry credentials that a deployment sends for a service.
+    pub fn login(&self, service: &str) -> Option<&str> {
+        let logins = &self.request.stack.as_ref()?.registry_auth;
+        logins.get(service).map(String::as_str)
     }
 
     pub fn has_changes(&self) -> bool {

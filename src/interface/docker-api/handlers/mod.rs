@@ -11,6 +11,7 @@ pub(crate) mod drills;
 pub(crate) mod events;
 pub(crate) mod files;
 pub(crate) mod images;
+pub(crate) mod imports;
 pub(crate) mod info;
 pub(crate) mod loads;
 pub(crate) mod metrics;

@@ -24,7 +24,7 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
-    images, info, loads, metrics, networks, nodes, objects, registries, releases, routes, swarm,
+    images, imports, info, loads, metrics, networks, nodes, objects, registries, releases, routes, swarm,
     tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
@@ -177,6 +177,8 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::StackStatus(stack) => releases::status(api, &stack).await,
         Route::StackPlan(stack) => Box::pin(releases::preview(api, req, &stack)).await,
         Route::StackApply(stack) => Box::pin(releases::apply(api, req, &stack)).await,
+        Route::ImportSurvey(stack) => Box::pin(imports::survey(api, req, &stack)).await,
+        Route::ImportStep(stack) => Box::pin(imports::step(api, req, &stack)).await,
         Route::DrillInspect(stack) => drills::inspect(api, &stack).await,
         Route::DrillRequest(stack) => drills::request(api, &stack).await,
         Route::ReleaseList(stack) => releases::list(api, &stack).await,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarmr_runtime::{Runtime, RuntimeError};
 use swarmr_spec::extension::PullPolicy;
-use swarmr_spec::image;
+use swarmr_spec::{ServiceId, image};
 use swarmr_state::assignment::{AssignedLogin, Assignment};
 use swarmr_state::objects::volume::AssignedImage;
 use tokio::sync::watch;
@@ -46,6 +46,23 @@ impl ImageFetcher {
             reference: image.reference.clone(),
             login: self.login(&logins),
             policy: image.policy,
+        };
+        self.obtain(&desired, &watch::Sender::default())
+            .await
+            .map(drop)
+    }
+
+    /// Obtains an image for a service that does not exist yet.
+    pub(crate) async fn fetch_ahead(
+        &self,
+        reference: String,
+        login: Option<AssignedLogin>,
+    ) -> Result<(), RuntimeError> {
+        let desired = DesiredImage {
+            service: ServiceId::from_bits(0),
+            reference,
+            login: login.and_then(|login| self.login(&login)),
+            policy: Some(PullPolicy::IfNotPresent),
         };
         self.obtain(&desired, &watch::Sender::default())
             .await

@@ -7,6 +7,7 @@
 //! or more rounds of incremental copying.
 //! `snapshot` captures volumes at one instant, for `replica`, which keeps copies on other nodes, and
 //! for `backup`, which uploads them with restic. `reports` passes the results to the session.
+//! `import` takes over the data of a Docker Compose project.
 //! `archive` serves tar archives and restores. `records` decides whether a copy may be used or
 //! overwritten, and `claims` keeps conflicting operations apart. The file operations are in the
 //! `volume` crate, which `blocking` connects to async streams.
@@ -21,6 +22,7 @@ mod catalog;
 mod claims;
 mod conflict;
 mod deletion;
+mod import;
 mod pause;
 mod receive;
 mod records;
@@ -60,6 +62,7 @@ use crate::logs::RetainedLogs;
 use crate::task::status_table::TaskStatusTable;
 
 pub use catalog::described_volumes;
+pub use import::StackOutcomes;
 
 /// Maximum number of live passes (copies made while the tasks still run) that a node receives
 /// concurrently. Final passes are not limited, because their tasks are stopped until they finish.
@@ -91,6 +94,7 @@ pub struct Volumes {
     snapshots: snapshot::Snapshots,
     replicas: replica::Replicas,
     backups: backup::Backups,
+    imports: import::Imports,
     live_passes: Semaphore,
     claims: Claims,
     assigned: Mutex<AssignedVolumes>,
@@ -141,6 +145,7 @@ impl Volumes {
             snapshots: snapshot::Snapshots::default(),
             replicas: replica::Replicas::default(),
             backups: backup::Backups::default(),
+            imports: import::Imports::load(directory.join("imports.json")),
             live_passes: Semaphore::new(LIVE_PASSES),
             claims: Claims::default(),
             assigned: Mutex::default(),

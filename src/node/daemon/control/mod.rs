@@ -30,6 +30,7 @@ use swarmr_net::identity::{Ca, Token};
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::copies::StrandedImage;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_protocol::import::ImportRequest;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::slot::{SlotRequest, SlotResponse};
@@ -38,6 +39,7 @@ use swarmr_protocol::status::{
 };
 use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, UpgradeStep};
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
+use swarmr_spec::import::ComposeProject;
 use swarmr_spec::{NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::condition::Condition;
@@ -379,6 +381,16 @@ impl Control for Daemon {
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
         let local_node = self.local_node().map_err(NodeRequestError::new)?;
         nodes::prune_images(&local_node, node, dry_run).await
+    }
+
+    async fn import(
+        &self,
+        node: &swarmr_state::Node,
+        request: ImportRequest,
+        time_limit: std::time::Duration,
+    ) -> Result<ComposeProject, NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        nodes::import(&local_node, node, request, time_limit).await
     }
 
     async fn retained_logs(

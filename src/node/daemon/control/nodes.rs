@@ -12,11 +12,13 @@ use swarmr_protocol::ARCHIVE;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::HeldImage;
+use swarmr_protocol::import::ImportRequest;
 use swarmr_protocol::load::{HistoryQuery, LoadHistory};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::slot::{SlotRequest, SlotResponse};
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, DeletionRequest, HeldVolume};
 use swarmr_spec::NodeId;
+use swarmr_spec::import::ComposeProject;
 use swarmr_state::{Node as ClusterNode, State};
 
 use crate::node::Node;
@@ -160,6 +162,28 @@ pub(super) async fn prune_images(
     .await?
     {
         ControlResponse::Images(images) => Ok(images),
+        other => Err(NodeRequestError::new(unexpected(&other))),
+    }
+}
+
+pub(super) async fn import(
+    local_node: &Node,
+    node: &ClusterNode,
+    import_request: ImportRequest,
+    time_limit: Duration,
+) -> Result<ComposeProject, NodeRequestError> {
+    if node.id == local_node.id {
+        let step = Box::pin(local_node.agent.volume_service().import(import_request));
+        return match tokio::time::timeout(time_limit, step).await {
+            Ok(result) => result.map_err(|error| NodeRequestError::new(format!("{error:#}"))),
+            Err(_) => Err(NodeRequestError::new(format!(
+                "no response within {time_limit:?}"
+            ))),
+        };
+    }
+    let control_request = ControlRequest::Import(Box::new(import_request));
+    match request(local_node, node, &control_request, time_limit).await? {
+        ControlResponse::ComposeProject(project) => Ok(*project),
         other => Err(NodeRequestError::new(unexpected(&other))),
     }
 }

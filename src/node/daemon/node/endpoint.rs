@@ -267,6 +267,12 @@ impl Node {
             (_, ControlRequest::InspectRelease(query)) => {
                 ControlResponse::ReleaseFacts(Box::pin(self.agent.release_facts(query)).await)
             }
+            (_, ControlRequest::Import(request)) => {
+                match Box::pin(self.agent.volume_service().import(*request)).await {
+                    Ok(project) => ControlResponse::ComposeProject(Box::new(project)),
+                    Err(error) => to_response(Err(error)),
+                }
+            }
             (_, ControlRequest::Images) => {
                 respond(self.agent.images().await, ControlResponse::Images)
             }

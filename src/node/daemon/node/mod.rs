@@ -232,6 +232,11 @@ impl Node {
         let managers = node.manager_client();
         node.tracker
             .spawn_critical(async move { standalone.run(&managers, stopping).await });
+        let volumes = agent.volume_service().clone();
+        let managers = node.manager_client();
+        let importing = async move { Box::pin(volumes.run_imports(&managers)).await };
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(importing));
         let config = SessionConfig {
             agent,
             pool,

@@ -18,9 +18,9 @@ use swarmr_state::{Rejected, Reply};
 use tokio::sync::watch;
 
 /// A manager that cannot be reached in this time is skipped.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Deadline for a manager's response. It is long enough for a leader election.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends requests to the local manager, or else to the first manager that responds.
 #[derive(Debug, Clone)]

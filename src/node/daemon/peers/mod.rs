@@ -3,6 +3,7 @@
 pub(crate) mod attachments;
 pub(crate) mod engines;
 pub(crate) mod gossip;
+mod imports;
 pub(crate) mod loads;
 pub(crate) mod paths;
 pub(crate) mod releases;

@@ -108,6 +108,8 @@ table! {
         Diverged         Manager   Any
         Slots            Manager   Any
         InspectRelease   Manager   Any
+        Import           Manager   Any
+        StackOutcome     Member    Any
     }
     SESSION {
         Hello            Member    Own
@@ -230,6 +232,8 @@ impl From<&ControlRequest> for Request {
             ControlRequest::Diverged => Self::Diverged,
             ControlRequest::Slots(_) => Self::Slots,
             ControlRequest::InspectRelease(_) => Self::InspectRelease,
+            ControlRequest::Import(_) => Self::Import,
+            ControlRequest::StackOutcome { .. } => Self::StackOutcome,
             ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
             ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
             ControlRequest::Upgrade(_) => Self::Upgrade,
@@ -312,6 +316,7 @@ mod tests {
                 ChangeAttachments,
                 NeededImages,
                 HandOverImages,
+                StackOutcome,
                 Hello,
                 Heartbeat,
                 Reports,
@@ -347,6 +352,7 @@ mod tests {
                 Diverged,
                 Slots,
                 InspectRelease,
+                Import,
                 Examine,
                 Images,
                 RemoveImage,

@@ -24,6 +24,7 @@ use super::{created_response, directories, find, require_services, rollback_prob
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::files::admit_renewal;
+use crate::handlers::imports;
 use crate::handlers::services::{auth_port, mounts};
 
 /// Number of services whose bind mounts are looked up concurrently.
@@ -134,10 +135,16 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
     {
         return Err(changed_since_plan(stack));
     }
+    if let Some(node) = options.imports_from {
+        imports::hold(api, &state, node, stack).await?;
+    }
     let version = match api.propose_release(commit, &unrestricted).await? {
         Reply::Written { version } => Some(version),
         _ => None,
     };
+    if let Some(node) = options.imports_from {
+        imports::released(api, &state, node, stack).await;
+    }
     created_response(&api.local_state(), stack, version)
 }
 
