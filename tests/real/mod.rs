@@ -5,6 +5,7 @@ mod api_versions;
 mod build_endpoint;
 mod client_only;
 mod clients;
+mod compose_import;
 mod containers;
 mod dependencies;
 mod deploy;

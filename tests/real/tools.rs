@@ -15,7 +15,7 @@ use super::{
 const TRAEFIK: &str = include_str!("tools/traefik.yml");
 
 /// Runs one of the project's scripts, and returns the path that it prints.
-fn script(name: &str, arguments: &[&str]) -> Result<String> {
+pub(super) fn script(name: &str, arguments: &[&str]) -> Result<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("scripts")
         .join(name);

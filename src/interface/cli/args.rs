@@ -228,7 +228,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: FileCommand,
     },
-    /// Import from Docker Swarm, all at once or one service at a time
+    /// Move in the Docker Compose project of this directory with its data, or services of Docker Swarm
     Import(Box<ImportArgs>),
     /// Print the OpenAPI 3.1 description of the API
     Openapi,

@@ -1,4 +1,5 @@
-//! `swarmr import`: migrates services from Docker Swarm.
+//! `swarmr import`: migrates services from Docker Swarm. `stack::application::import` does so for a Compose
+//! project.
 //!
 //! `swarmr_compose::import` computes the plan. This module reads the input, prompts for secrets and executes
 //! the plan.
@@ -16,17 +17,20 @@ use swarmr_client::ClientError;
 use swarmr_compose::import::{self, ImportOptions, Plan, Swarm};
 use swarmr_spec::{Nanos, parse};
 
+use crate::commands::stack::application::import::{self as project, ProjectImportArgs};
 use crate::connect::context::Context;
 use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
 use contents::Contents;
-use source::SourceFlags;
+use source::SwarmFlags;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").args(["moves", "undo", "finish", "save"]))]
 pub(crate) struct ImportArgs {
     #[command(flatten)]
-    source: SourceFlags,
+    project: ProjectImportArgs,
+    #[command(flatten)]
+    source: SwarmFlags,
     /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -56,13 +60,30 @@ pub(crate) struct ImportArgs {
     /// Save the state of Docker Swarm to a file, for use with --from-file
     #[arg(long, value_name = "FILE")]
     save: Option<std::path::PathBuf>,
-    /// Maximum time to wait for each service's tasks to run, such as 5m
+    /// Maximum time to wait for a Compose project's release (10m by default), or for the tasks of each
+    /// service from Docker Swarm, such as 5m
     #[arg(long = "wait-timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }
 
+impl ImportArgs {
+    /// Returns whether a flag is set that has no meaning for a Compose project.
+    fn is_for_swarm(&self) -> bool {
+        self.source.is_set()
+            || self.keep_subnets
+            || self.jobs
+            || self.finish
+            || self.secrets_dir.is_some()
+            || self.save.is_some()
+            || !(self.secret.is_empty() && self.moves.is_empty() && self.undo.is_empty())
+    }
+}
+
 pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failure> {
+    if !args.is_for_swarm() {
+        return project::run(context, args.project, args.dry_run, args.timeout).await;
+    }
     let source = args.source.open(context)?;
     let docker_swarm = source.read().await?;
     if let Some(file) = &args.save {

@@ -15,8 +15,11 @@ use crate::connect::options::socket_path;
 use crate::output::failure::{Exit, Failure};
 
 #[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
-pub(super) struct SourceFlags {
+#[group(
+    multiple = false,
+    conflicts_with_all = ["compose_file", "env_file", "profile", "build_arg", "with_registry_auth", "node", "project_directory"]
+)]
+pub(super) struct SwarmFlags {
     /// Import from a running Docker Swarm manager; without a value, uses
     /// unix:///var/run/docker.sock
     #[arg(
@@ -39,7 +42,11 @@ pub(super) enum Source {
     File(PathBuf),
 }
 
-impl SourceFlags {
+impl SwarmFlags {
+    pub(super) const fn is_set(&self) -> bool {
+        self.from_docker_swarm.is_some() || self.from_file.is_some()
+    }
+
     pub(super) fn open(&self, context: &Context) -> Result<Source, Failure> {
         match (&self.from_docker_swarm, &self.from_file) {
             (Some(socket), _) => Ok(Source::Live(Context::new(Client::new(

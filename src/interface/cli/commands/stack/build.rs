@@ -17,7 +17,7 @@ use crate::connect::context::Context;
 use crate::output::SafeText;
 use crate::output::failure::Failure;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct BuildFlags {
     /// Build the images of the services that have "build" on a node, deploy them, and wait for the
     /// certificates of their routes
@@ -25,7 +25,7 @@ pub(super) struct BuildFlags {
     pub(super) build: bool,
     /// Set a build argument for all builds; without =VALUE, the value comes from your environment
     #[arg(long, value_name = "NAME[=VALUE]", requires = "build", value_parser = values::build_arg)]
-    build_arg: Vec<BuildArg>,
+    pub(super) build_arg: Vec<BuildArg>,
     /// Run every step of the builds again instead of using the cache
     #[arg(long, requires = "build")]
     no_cache: bool,

@@ -10,6 +10,7 @@ use swarmr_spec::{Nanos, parse};
 use tokio::time::Instant;
 
 use super::application::guards::last_source;
+use super::application::takeover::Takeover;
 use super::build::{self, BuildFlags, BuildSettings};
 use super::git;
 use super::images::ImageFlags;
@@ -19,6 +20,9 @@ use crate::commands::route;
 use crate::commands::service::run::URL_TIMEOUT;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
+
+/// Limits the release of an import, because nothing runs while it waits.
+const IMPORT_TIMEOUT: Nanos = Nanos::from_secs(600);
 
 #[derive(Debug, Args)]
 pub(crate) struct DeployArgs {
@@ -30,7 +34,7 @@ pub(crate) struct DeployArgs {
 }
 
 /// The options that `swarmr deploy` has too.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct DeployFlags {
     #[command(flatten)]
     pub(super) source: SourceFlags,
@@ -53,7 +57,7 @@ pub(super) struct DeployFlags {
     /// continues afterwards [default: no limit]
     #[arg(long = "wait-timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
-    timeout: Option<Nanos>,
+    pub(super) timeout: Option<Nanos>,
     /// Roll back the whole stack after any failure: also a first deployment, a service that pauses on
     /// failure, or a --wait-timeout
     #[arg(long)]
@@ -68,7 +72,7 @@ pub(super) struct DeployFlags {
     #[arg(short, long)]
     pub(super) quiet: bool,
     #[command(flatten)]
-    images: ImageFlags,
+    pub(super) images: ImageFlags,
 }
 
 #[derive(Debug, Args)]
@@ -92,7 +96,7 @@ pub(super) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
     if args.flags.build.build && stack.builds.is_empty() {
         context.say("warning: nothing is built, because no service has \"build\"");
     }
-    release(context, &args.flags, stack, source).await
+    release(context, &args.flags, stack, source, None).await
 }
 
 /// Builds and deploys a stack, and prints its URLs.
@@ -101,6 +105,7 @@ pub(super) async fn release(
     args: &DeployFlags,
     mut stack: Stack,
     mut source: ReleaseSource,
+    takeover: Option<&Takeover<'_>>,
 ) -> Result<(), Failure> {
     let name = stack.name.clone();
     args.images.override_pull_policies(&mut stack);
@@ -134,16 +139,19 @@ pub(super) async fn release(
         timeout: args.timeout,
         always_rolls_back: args.rollback,
     };
+    let takeover = takeover.filter(|_| !args.dry_run);
+    let timeout = args.timeout.or(takeover.map(|_| IMPORT_TIMEOUT));
     let options = ReleaseOptions {
         prune: args.prune,
         always_roll_back: args.rollback,
-        timeout: args.timeout.filter(|_| args.rollback),
+        timeout: timeout.filter(|_| args.rollback),
+        imports_from: takeover.map(Takeover::node_id),
         supersede: args.supersede || args.stop_migrations,
         stop_migrations: args.stop_migrations,
         ..ReleaseOptions::default()
     };
     let began_waiting = Instant::now();
-    deploy(&command, stack, source, &args.images, &options).await?;
+    deploy(&command, stack, source, &args.images, &options, takeover).await?;
     // Without the flag, the released exit code depends only on the tasks.
     if args.build.build && command.waits() {
         let deadline = match args.timeout {
@@ -190,7 +198,7 @@ pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failur
         prune: args.prune,
         ..ReleaseOptions::default()
     };
-    deploy(&command, stack, source, &args.images, &options).await
+    deploy(&command, stack, source, &args.images, &options, None).await
 }
 
 async fn deploy(
@@ -199,6 +207,7 @@ async fn deploy(
     source: ReleaseSource,
     images: &ImageFlags,
     release_options: &ReleaseOptions,
+    takeover: Option<&Takeover<'_>>,
 ) -> Result<(), Failure> {
     let client = &command.context.client;
     let options = DeployOptions {
@@ -209,14 +218,19 @@ async fn deploy(
     };
     let change_log = ChangeLog::new(command.context, command.mode, command.is_quiet);
     let plan = async || {
-        Ok(Plan::deployment(
+        let plan = Plan::deployment(
             &options,
             release_options,
             stack.clone(),
             source.clone(),
             &change_log,
         )
-        .await?)
+        .await?;
+        // Only now, so that every refusal comes while the old containers serve.
+        if let Some(takeover) = takeover {
+            Box::pin(takeover.begin(&plan)).await?;
+        }
+        Ok(plan)
     };
     Box::pin(command.run(plan)).await.map(drop)
 }

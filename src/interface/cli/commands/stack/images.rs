@@ -9,7 +9,7 @@ use swarmr_spec::ServiceSpec;
 use crate::connect::login;
 use crate::output::failure::Failure;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct ImageFlags {
     /// When to resolve image tags to digests: always, changed (only if the Compose file's image
     /// changed) or never [default: as "pull_policy" says, or else always]

@@ -95,6 +95,10 @@ impl SourceFlags {
         Ok(source)
     }
 
+    pub(super) fn has_compose_file(&self) -> Result<bool, Failure> {
+        Ok(self.find("")?.is_some())
+    }
+
     /// Selects the files. Relative paths in them are resolved against the first file's directory.
     /// An empty `name` stands for a project, which may also be in a parent directory.
     pub(crate) fn find(&self, name: &str) -> Result<Option<Source>, Failure> {
@@ -229,7 +233,7 @@ pub(crate) struct Source {
     /// The `.env` files that apply because no others were chosen.
     pub(crate) default_env_files: Vec<String>,
     /// The Compose file, if none was chosen.
-    default_file: Option<String>,
+    pub(super) default_file: Option<String>,
     files: Files,
 }
 

@@ -60,10 +60,10 @@ impl LocalPath {
     }
 }
 
-/// A directory of the client that has files, and that a volume replaces.
+/// A relative directory that a volume replaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataDirectory {
-    /// An absolute path.
+    /// Its path from the project's directory.
     pub path: String,
     /// The volume's full name.
     pub volume: String,
@@ -79,8 +79,8 @@ struct LocalMount {
 }
 
 impl Application {
-    /// Lists the data directories that no deployed mount has a volume for, despite mistakes in the files.
-    /// [`Self::convert`] refuses each of them until its volume is in [`Self::existing_volumes`].
+    /// Lists the data directories, despite mistakes in the files.
+    /// [`Self::convert`] refuses one that has files until its volume is in [`Self::existing_volumes`].
     pub fn data_directories(
         &self,
         request: &Request,
@@ -92,12 +92,12 @@ impl Application {
             let planned = self.plan_local_mounts(&project.tree, &sources, request);
             let paths: BTreeSet<String> = planned
                 .into_iter()
-                .filter(|(_, it)| matches!(it, Replacement::Volume { has_files: true }))
+                .filter(|(_, it)| matches!(it, Replacement::Volume { .. }))
                 .map(|(mount, _)| mount.source)
                 .collect();
             let directories = paths.into_iter().map(|path| DataDirectory {
                 volume: full_name(&path, request),
-                path,
+                path: relative(&path, &request.folder.path),
             });
             directories.collect()
         })

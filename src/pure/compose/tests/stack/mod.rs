@@ -11,6 +11,7 @@ mod merging;
 mod mounts;
 mod pods;
 mod pre_start;
+mod project_import;
 mod properties;
 mod protection;
 mod pull_policy;

@@ -162,11 +162,13 @@ fn a_data_directory_is_accepted_once_it_has_a_volume() {
     )
     .unwrap();
     let expected = DataDirectory {
-        path: "/app/rows".to_owned(),
+        path: "./rows".to_owned(),
         volume: format!("s_{ROWS}"),
     };
     importing.existing_volumes.insert(expected.volume.clone());
-    assert_eq!(found, [expected]);
+    assert_eq!(found.len(), 2);
+    assert_eq!(found[0].path, "./kept");
+    assert_eq!(found[1], expected);
     load(&importing, request, &files).unwrap();
 }
 

@@ -1,8 +1,10 @@
 //! `swarmr deploy`: `stack deploy` for the project in the working directory, with other defaults.
 
 pub(crate) mod guards;
+pub(crate) mod import;
 mod local_paths;
 mod report;
+pub(super) mod takeover;
 
 use std::collections::BTreeSet;
 
@@ -15,6 +17,7 @@ use swarmr_compose::record_selection;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
 
+use self::import::{FoundProject, Location};
 use super::deploy::{self, DeployFlags};
 use super::source::IgnoreWarnings;
 use crate::commands::project::{PRODUCTION, ProjectArgs};
@@ -48,6 +51,15 @@ fn adapt(argument: Arg) -> Arg {
 }
 
 pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), Failure> {
+    deploy_project(context, args, None).await
+}
+
+/// With `import`, the stack replaces the Docker Compose project of its name.
+async fn deploy_project(
+    context: &Context,
+    args: ApplicationArgs,
+    import: Option<&Location>,
+) -> Result<(), Failure> {
     let ApplicationArgs {
         services: selected,
         project,
@@ -72,14 +84,32 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
                 .extend(specs(context, stack).await?);
         }
     }
+    let mut found = None;
+    if let Some(location) = import {
+        found = FoundProject::find(context, &source, location, flags.dry_run).await?;
+        if found.is_none() {
+            return Ok(());
+        }
+    }
     let deployed = specs(context, &name).await?;
-    let application = Application {
+    if deployed.is_empty() && found.is_none() && context.scope.name().is_none() {
+        import::check_no_project(context, &name).await?;
+    }
+    let mut application = Application {
         inspect: local_paths::inspect,
         deployed,
         environment,
         existing_volumes: volume_names(context).await,
         namespace: context.scope.name().unwrap_or(DEFAULT).to_owned(),
     };
+    let mut directories = Vec::new();
+    if found.is_some() {
+        directories = source.load_with(&IgnoreWarnings, |request, files| {
+            application.data_directories(request, files)
+        })?;
+        let volumes = directories.iter().map(|it| it.volume.clone());
+        application.existing_volumes.extend(volumes);
+    }
     let (mut stack, mut kept) = source.load_with(context, |request, files| {
         application.convert(request, files)
     })?;
@@ -119,11 +149,19 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         }
     }
     flags.build.find_private_files(&mut source, &stack)?;
+    let takeover = match &found {
+        Some(found) => Some(found.plan(context, &name, &mut stack, &directories).await?),
+        None => None,
+    };
     let services = stack.services.clone();
     // Before, while the data still exists, and after, when the new images are known.
     let mut risks = report::Risks::new(context, &name, &services);
     risks.warn().await;
-    let deployed = Box::pin(deploy::release(context, &flags, stack, kept)).await;
+    let release = deploy::release(context, &flags, stack, kept, takeover.as_ref());
+    let mut deployed = Box::pin(release).await;
+    if let Some(takeover) = &takeover {
+        deployed = takeover.finish(deployed).await;
+    }
     risks.warn().await;
     deployed?;
     if !flags.quiet && !flags.dry_run {
