@@ -36,7 +36,10 @@ use swarmr_protocol::volume::{
     TransferRequest, VolumeUser,
 };
 use swarmr_spec::extension::PortBinding;
-use swarmr_spec::import::{ComposeContainer, ComposeMount, ComposeProject, ImportOrder, ImportProgress, ImportStep, ImportTransfer};
+use swarmr_spec::import::{
+    ComposeContainer, ComposeMount, ComposeProject, ImportOrder, ImportProgress, ImportStep,
+    ImportTransfer,
+};
 use swarmr_spec::protection::SnapshotCommand;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{

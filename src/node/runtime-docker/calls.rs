@@ -44,8 +44,8 @@ use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
 use crate::traffic::KernelTraffic;
 use crate::{
-    Client, Docker, compose, disruptions, exit, images, logs, observe, probe, published_ports, response,
-    sandbox, standalone, volumes,
+    Client, Docker, compose, disruptions, exit, images, logs, observe, probe, published_ports,
+    response, sandbox, standalone, volumes,
 };
 
 /// Deadline for connecting to a container's metrics port.

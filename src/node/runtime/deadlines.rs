@@ -424,7 +424,9 @@ impl Runtime for Bounded {
         policy: &str,
         max_restarts: i64,
     ) -> Result<(), RuntimeError> {
-        let call = self.inner.set_restart_policy(container, policy, max_restarts);
+        let call = self
+            .inner
+            .set_restart_policy(container, policy, max_restarts);
         within("update container", self.deadlines.change, call).await
     }
 

@@ -47,8 +47,8 @@ use crate::{
 };
 use hyper::StatusCode;
 use serde_json::Value;
-use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::import::{ComposeProject, ImportStep};
+use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::remote::ClientRole::{Admin, Operator, Viewer};
 use swarmr_spec::selector::SelectorServiceSpec;

@@ -30,7 +30,7 @@ pub use self::services::{DeployedService, place as deploy_service};
 use swarmr_api_types::Service;
 pub use swarmr_compose::references::files_of;
 use swarmr_compose::{NAMESPACE, Stack};
-pub use swarmr_state::objects::migration::runs_once;
+pub use swarmr_state::objects::migration::{defaults_to_job, runs_once};
 
 use self::builds::BuiltImages;
 use crate::{Client, ClientError, api, filters};

@@ -159,7 +159,10 @@ impl Plan {
 
     /// Returns the services of a deployment, with their pinned images.
     pub fn services(&self) -> &[ServiceSpec] {
-        self.request.stack.as_ref().map_or(&[][..], |it| it.services.as_slice())
+        self.request
+            .stack
+            .as_ref()
+            .map_or(&[][..], |it| it.services.as_slice())
     }
 
     /// Returns the registry credentials that a deployment sends for a service.

@@ -3,7 +3,7 @@
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::{OnRollback, ServiceKind};
-use swarmr_state::objects::migration::{is_awaited, never_restarts, runs_once};
+use swarmr_state::objects::migration::{defaults_to_job, is_awaited, runs_once};
 
 use super::Planner;
 
@@ -37,15 +37,6 @@ impl Planner<'_> {
                 && (self.state.must_run(stored) || !self.state.has_completed(stored))
         })
     }
-}
-
-/// Returns whether a service without a kind is never restarted, and has no port, route or health check.
-fn defaults_to_job(spec: &ServiceSpec) -> bool {
-    spec.declared_kind().is_none()
-        && never_restarts(spec)
-        && !spec.mode.is_job()
-        && !spec.has_clients()
-        && !spec.has_health_check()
 }
 
 /// Returns whether a job only generates files for others, as `collectstatic` does. It has no dependency,

@@ -134,7 +134,11 @@ fn credentials(req: &BufferedRequest, state: &State, reference: &str) -> Option<
     let registry = image::registry(reference);
     let (auth, helper) = match login(&req.headers, reference) {
         Some(own) => (Some(own.auth), None),
-        None => match &state.registries().find(|it| it.name == registry)?.credential {
+        None => match &state
+            .registries()
+            .find(|it| it.name == registry)?
+            .credential
+        {
             Credential::Login { auth, .. } => (Some(auth.clone()), None),
             Credential::Helper(helper) => (None, Some(helper.clone())),
         },

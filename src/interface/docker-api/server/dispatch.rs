@@ -24,8 +24,8 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
-    images, imports, info, loads, metrics, networks, nodes, objects, registries, releases, routes, swarm,
-    tasks, tokens, upgrades, users, volumes, webhooks,
+    images, imports, info, loads, metrics, networks, nodes, objects, registries, releases, routes,
+    swarm, tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};

@@ -61,7 +61,7 @@ impl ImageFetcher {
         let desired = DesiredImage {
             service: ServiceId::from_bits(0),
             reference,
-            login: login.and_then(|login| self.login(&login)),
+            login: login.and_then(|login| self.login(&[&login])),
             policy: Some(PullPolicy::IfNotPresent),
         };
         self.obtain(&desired, &watch::Sender::default())

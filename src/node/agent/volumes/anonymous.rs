@@ -146,7 +146,7 @@ fn is_empty(root: &Path) -> bool {
     swarmr_volume::is_empty(root).unwrap_or(false)
 }
 
-fn exchange(source: &Path, target: &Path) -> io::Result<()> {
+pub(super) fn exchange(source: &Path, target: &Path) -> io::Result<()> {
     rustix::fs::renameat_with(CWD, source, CWD, target, RenameFlags::EXCHANGE)?;
     // A failure now must not have the caller remove the volume that has the data.
     if let Err(error) = sync_parent(target).and_then(|()| sync_parent(source)) {

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use swarmr_spec::container::Mount;
-use swarmr_spec::extension::ServiceKind;
 use swarmr_spec::host_directory::{is_system_path, shared_label};
 use swarmr_spec::import::{
     ComposeContainer, ComposeMount, ComposeMountKind, ComposeProject, ImportOrder, ImportTransfer,
@@ -30,6 +29,8 @@ pub struct ProjectSite<'a> {
     pub directories: BTreeMap<String, String>,
     /// The cluster's volumes, each with the node that it is bound to.
     pub volumes: BTreeMap<String, Option<NodeId>>,
+    /// The names of the stack's jobs.
+    pub jobs: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -106,7 +107,8 @@ impl Planner<'_> {
             let configs = network.spec.ipam.config.iter();
             for subnet in configs.filter_map(|it| it.subnet.parse::<Subnet>().ok()) {
                 let mut taken = self.site.project.subnets.iter();
-                let overlaps = |text: &str| text.parse::<Subnet>().is_ok_and(|it| subnet.overlaps(&it));
+                let overlaps =
+                    |text: &str| text.parse::<Subnet>().is_ok_and(|it| subnet.overlaps(&it));
                 if let Some((text, other)) = taken.find(|it| overlaps(it.0)) {
                     self.refusals.insert(format!(
                         "network {} needs addresses in {text}, which Compose's network {other} keeps; \
@@ -120,7 +122,7 @@ impl Planner<'_> {
 
     /// `containers` become the container `key` of the slots from 1 on.
     fn adopt(&mut self, spec: &mut ServiceSpec, key: &str, containers: &[&ComposeContainer]) {
-        let is_job = is_job(spec);
+        let is_job = self.site.jobs.contains(&spec.name);
         let mut hostnames = BTreeMap::new();
         for (container, slot) in containers.iter().zip(1_u64..) {
             let ComposeContainer { name, service, .. } = container;
@@ -215,7 +217,7 @@ impl Planner<'_> {
             (_, Some(present)) if present.is_named_volume() => present,
             (kind @ (ComposeMountKind::Anonymous | ComposeMountKind::Image), present)
                 if (kind == ComposeMountKind::Image || present.is_some())
-                    && !is_job(spec)
+                    && !self.site.jobs.contains(&spec.name)
                     && spec.needs_volume(at) =>
             {
                 let volume = spec.implicit_volume(at);
@@ -358,10 +360,6 @@ impl Planner<'_> {
             lines,
         })
     }
-}
-
-fn is_job(spec: &ServiceSpec) -> bool {
-    spec.mode.is_job() || spec.declared_kind() == Some(ServiceKind::Job)
 }
 
 /// Returns whether a volume ties its service to one node.

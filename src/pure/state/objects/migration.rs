@@ -26,6 +26,15 @@ pub fn never_restarts(spec: &ServiceSpec) -> bool {
     policy.is_some_and(|policy| policy.condition() == RestartCondition::None)
 }
 
+/// Returns whether a service without a kind is never restarted, and has no port, route or health check.
+pub fn defaults_to_job(spec: &ServiceSpec) -> bool {
+    spec.declared_kind().is_none()
+        && never_restarts(spec)
+        && !spec.mode.is_job()
+        && !spec.has_clients()
+        && !spec.has_health_check()
+}
+
 /// Returns whether `spec` is a job without a schedule: by its kind, by its mode, or because one of `others`
 /// waits for its completion.
 pub fn runs_once<'a>(spec: &ServiceSpec, others: impl Iterator<Item = &'a ServiceSpec>) -> bool {

@@ -3,14 +3,13 @@
 //! A directory is copied, and never changed. An anonymous volume exchanges its directory with the new
 //! volume in one rename, so the data is always in exactly one of them.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind, PipeReader, Read};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::import::ImportTransfer;
 use swarmr_volume::Error;
@@ -19,6 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::{POLL_PERIOD, Record, Volumes};
+use crate::volumes::anonymous::exchange;
 use crate::volumes::blocking::{self, Waiter};
 use crate::volumes::{data_directory, space};
 
@@ -167,14 +167,6 @@ fn size_of_directory(path: &Path) -> io::Result<u64> {
     }
     let size = swarmr_volume::tree_size(&path).map_err(io::Error::other)?;
     Ok(size.bytes)
-}
-
-fn exchange(left: &Path, right: &Path) -> io::Result<()> {
-    renameat_with(CWD, left, CWD, right, RenameFlags::EXCHANGE)?;
-    for parent in [left, right].into_iter().filter_map(Path::parent) {
-        File::open(parent)?.sync_all()?;
-    }
-    Ok(())
 }
 
 /// Replaces the tree at `root` with a copy of `source`, completely or not at all.

@@ -310,7 +310,9 @@ impl Volumes {
         managers: &dyn StackOutcomes,
     ) {
         let project = project.as_str();
-        let has_client = self.imports.with(project, |it| Instant::now() < it.lease_end);
+        let has_client = self
+            .imports
+            .with(project, |it| Instant::now() < it.lease_end);
         if has_client == Some(true)
             && let Err(error) = self.hand_over(project, &mut record).await
         {
@@ -378,7 +380,9 @@ impl Volumes {
             sleep(backoff.pause()).await;
         }
         let removed = self.remove_filled_volumes(record).await;
-        record.progress.problem = removed.err().map_or_else(String::new, |it| format!("{it:#}"));
+        record.progress.problem = removed
+            .err()
+            .map_or_else(String::new, |it| format!("{it:#}"));
     }
 
     async fn restore_project(&self, project: &str, record: &Record) -> Result<()> {

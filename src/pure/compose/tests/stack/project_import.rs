@@ -73,12 +73,17 @@ fn site(project: &ComposeProject) -> ProjectSite<'_> {
         node: NODE,
         directories: BTreeMap::new(),
         volumes: BTreeMap::new(),
+        jobs: ["s_migrate".to_owned()].into(),
     }
 }
 
 fn volume_at(stack: &Stack, target: &str) -> String {
     let mut mounts = stack.services.iter().flat_map(|spec| spec.mounts());
-    mounts.find(|it| it.target == target).unwrap().source.clone()
+    mounts
+        .find(|it| it.target == target)
+        .unwrap()
+        .source
+        .clone()
 }
 
 fn transfers(plan: &ProjectPlan) -> BTreeMap<&str, &str> {

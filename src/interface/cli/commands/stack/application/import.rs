@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use swarmr_api_types::import::ProjectOnNode;
+use swarmr_client::deploy::{defaults_to_job, runs_once};
 use swarmr_client::{ClientError, api};
 use swarmr_compose::application::DataDirectory;
 use swarmr_compose::import::{ProjectSite, plan_project};
@@ -71,7 +72,8 @@ pub(crate) async fn run(
         ));
     }
     if context.scope.name().is_some() {
-        let message = "a Compose project cannot be imported into a namespace, which would rename its volumes";
+        let message =
+            "a Compose project cannot be imported into a namespace, which would rename its volumes";
         return Err(Failure::usage(message).next("Import it without a namespace."));
     }
     let mut flags = DeployFlags::default();
@@ -85,19 +87,27 @@ pub(crate) async fn run(
         project: args.project,
         flags,
     };
-    Box::pin(super::deploy_project(context, deployment, Some(&args.location))).await
+    Box::pin(super::deploy_project(
+        context,
+        deployment,
+        Some(&args.location),
+    ))
+    .await
 }
 
 /// Refuses to create a stack beside the Compose project of its name. A caller who may not look for one
 /// still cannot start a task on its data.
 pub(super) async fn check_no_project(context: &Context, stack: &str) -> Result<(), Failure> {
-    let nodes = match context.client.call(api::stacks::compose_project(stack)).await {
+    let nodes = match context
+        .client
+        .call(api::stacks::compose_project(stack))
+        .await
+    {
         Err(ClientError::Refused { status, .. }) if status.is_client_error() => return Ok(()),
         nodes => nodes?,
     };
-    let is_taken = |it: &&ProjectOnNode| {
-        !it.project.containers.is_empty() || is_unfinished(&it.project)
-    };
+    let is_taken =
+        |it: &&ProjectOnNode| !it.project.containers.is_empty() || is_unfinished(&it.project);
     let Some(site) = nodes.iter().find(is_taken) else {
         return Ok(());
     };
@@ -222,16 +232,21 @@ impl FoundProject {
             }
         }
         let on_node = |it: &DataDirectory| (it.volume.clone(), folder.absolute(&it.path));
+        let services = stack.services.iter();
+        let jobs =
+            services.filter(|spec| defaults_to_job(spec) || runs_once(spec, stack.services.iter()));
         let project_site = ProjectSite {
             project: &site.project,
             node: site.node_id,
             directories: directories.iter().map(on_node).collect(),
+            jobs: jobs.map(|spec| spec.name.clone()).collect(),
             volumes,
         };
         let plan = plan_project(stack, &project_site).map_err(|refusals| {
             Failure::new(Exit::Denied, SafeText::join(refusals, "\n")).next("Nothing was changed.")
         })?;
-        if plan.order.stages.is_empty() && plan.bound.is_empty() && plan.order.transfers.is_empty() {
+        if plan.order.stages.is_empty() && plan.bound.is_empty() && plan.order.transfers.is_empty()
+        {
             return Err(not_found(name, &self.nodes));
         }
         context.say(&format!("Compose project {name} on node {}", site.node));

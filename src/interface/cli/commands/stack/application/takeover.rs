@@ -226,17 +226,24 @@ impl<'a> Takeover<'a> {
             return released;
         }
         let node = &self.node;
-        if released.as_ref().is_err_and(|it| it.exit == Exit::Interrupted) {
+        if released
+            .as_ref()
+            .is_err_and(|it| it.exit == Exit::Interrupted)
+        {
             // The node would otherwise wait until this client's lease ends.
             let client = node.context.client.with_deadline(Duration::from_secs(5));
-            drop(node.send(&client, self.node_id(), &ImportStep::Settle).await);
+            drop(
+                node.send(&client, self.node_id(), &ImportStep::Settle)
+                    .await,
+            );
             return Err(Failure::new(Exit::Interrupted, "interrupted").next(node.continues()));
         }
         let progress = match (node.settle().await, &released) {
             (Ok(progress), _) => progress,
             (Err(unsettled), Ok(())) => return Err(unsettled),
             (Err(mut unsettled), Err(failure)) => {
-                unsettled.message = SafeText::join([failure.message.clone(), unsettled.message], "\n");
+                unsettled.message =
+                    SafeText::join([failure.message.clone(), unsettled.message], "\n");
                 return Err(unsettled);
             }
         };
