@@ -290,9 +290,11 @@ impl WorkQueue {
             0
         };
         let mut due = std::mem::take(&mut self.unsettled);
+        let mut stacks = BTreeSet::new();
         for id in state.touched().services_since(seen) {
             due.insert(id);
             if let Some(service) = state.service(id) {
+                stacks.extend(service.spec.stack());
                 // Its dependents may be waiting for this change.
                 due.extend(state.dependents_of(service.name()));
                 // A migration is also awaited indirectly.
@@ -300,6 +302,12 @@ impl WorkQueue {
                     due.extend(state.stack_services(stack).map(|member| member.id));
                 }
             }
+        }
+        // A release's migration also waits for the updates of indirect dependencies.
+        for active in stacks.into_iter().filter_map(|it| state.active_release(it)) {
+            let changed = active.progress.changed.iter();
+            let changed = changed.filter_map(|id| state.service(*id));
+            due.extend(changed.filter(|it| state.is_migration(it)).map(|it| it.id));
         }
         if state.documents_written("serviceaccounts") > seen {
             // Their unplaced tasks may be waiting for the account.
