@@ -110,7 +110,7 @@ impl Evaluation<'_> {
                 absent.push(format!("optional {}", it.message()));
             } else if self.is_still_due(service) {
                 absent.push(format!("optional service {} has not run", service.name()));
-            } else if has_done_its_work(self.state, service) {
+            } else if self.state.has_done_its_work(service) {
                 completed.insert(service.id);
             } else if self.state.has_completed(service) && service.spec.schedule().is_none() {
                 absent.push(format!("service {} has exited with 0", service.name()));
@@ -345,19 +345,6 @@ impl Evaluation<'_> {
     fn changed(&self) -> impl Iterator<Item = &Convergence<'_>> {
         self.services.iter().filter(|it| self.is_changed(it))
     }
-}
-
-/// Distinguishes a stack's service that is meant to stay finished from a server that has stopped.
-pub(crate) fn has_done_its_work(state: &State, service: &Service) -> bool {
-    let Some(stack) = service.spec.stack() else {
-        return false;
-    };
-    let may_finish = state.active_release(stack).is_some_and(|it| {
-        service.spec_version >= it.progress.index && it.progress.may_finish(service)
-    });
-    service.spec.schedule().is_none()
-        && state.has_completed(service)
-        && (service.is_skipped() || may_finish || !state.must_run(service))
 }
 
 fn explicit_failure_action(spec: &ServiceSpec) -> Option<FailureAction> {

@@ -14,7 +14,6 @@ use swarmr_state::{Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::rollout::probation;
-use crate::release::has_done_its_work;
 
 /// Outside of a release, services are written one after the other, so a dependency's update can begin, and
 /// even fail, this long before that of its dependant.
@@ -287,7 +286,7 @@ fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) ->
         return unmet(DependencyState::Updating);
     }
     // A set-up service with a health check may be healthy only until it exits.
-    if dependency.condition == Condition::Healthy && has_done_its_work(state, service) {
+    if dependency.condition == Condition::Healthy && state.has_done_its_work(service) {
         return None;
     }
     match progress(state, service, dependency.condition) {

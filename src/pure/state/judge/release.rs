@@ -9,6 +9,19 @@ use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::{Service, State};
 
 impl State {
+    /// Distinguishes a stack's service that is meant to stay finished from a server that has stopped.
+    pub fn has_done_its_work(&self, service: &Service) -> bool {
+        let Some(stack) = service.spec.stack() else {
+            return false;
+        };
+        let may_finish = self.active_release(stack).is_some_and(|it| {
+            service.spec_version >= it.progress.index && it.progress.may_finish(service)
+        });
+        service.spec.schedule().is_none()
+            && self.has_completed(service)
+            && (service.is_skipped() || may_finish || !self.must_run(service))
+    }
+
     /// Returns whether an automatic rollback gives a service the spec `earlier` without running it. That
     /// holds for a job, and for a server that had completed when the last release succeeded.
     pub fn is_skipped_by_rollback(&self, earlier: &ServiceSpec) -> bool {
