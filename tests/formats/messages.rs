@@ -206,8 +206,7 @@ fn call_format_is_compatible_with_releases() {
             reference: text("db:2"),
             pull: Some(ImagePull {
                 service: ServiceId::from_bits(1),
-                login: None,
-                policy: None,
+                logins: Vec::new(),
             }),
         })),
         ControlRequest::Slots(Box::new(SlotRequest::Container(text("c0ffee")))),

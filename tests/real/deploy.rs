@@ -45,7 +45,7 @@ fn check(host: &Host) -> Result<()> {
         Ok(())
     };
     let first = run("chmod +x start; swarmr deploy")?;
-    for text in ["http://shop.test", "data in /rows", "without 5xx"] {
+    for text in ["http://shop.test", "keeps /rows in volume", "without 5xx"] {
         ensure!(first.succeeded() && first.stderr.contains(text), "{first}");
     }
     let preview = run("echo second > conf/site; swarmr deploy -E preview-1")?;

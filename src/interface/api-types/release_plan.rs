@@ -1,6 +1,6 @@
 //! Planning and applying a release: `/swarmr/v1/stacks/NAME/plan` and `/swarmr/v1/stacks/NAME/apply`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -104,6 +104,13 @@ pub struct ReleaseOptions {
     pub supersede: bool,
     /// Stop the migrations that are running, instead of waiting for them.
     pub stop_migrations: bool,
+    /// Give each slot a volume in place of an anonymous one, and a host name, as `swarmr deploy` does. The
+    /// stack's later releases do so too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_slots: bool,
+    /// For a plan: have a node pull the images that this needs to know, as applying it does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pull_images: bool,
     /// The target of a rollback. By default, the previous release that succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
@@ -138,6 +145,12 @@ pub struct ReleasePlan {
     pub rollback_to: Option<u64>,
     /// What prevents the rollback, each with its remedy.
     pub problems: Vec<String>,
+    /// The images that are still being pulled. Until there are none, the plan is incomplete.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pulling: Vec<String>,
+    /// The paths at which each service's main container has a volume in place of an anonymous one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub implicit_volumes: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// One change of a release.

@@ -136,7 +136,17 @@ fn has_same_attachments(new: &ServiceSpec, old: &ServiceSpec) -> bool {
             .iter()
             .all(|port| new.host_ips(port) == old.host_ips(port))
         && new.routes() == old.routes()
-        && new.mounts().eq(old.mounts())
+        && as_written(new).mounts().eq(as_written(old).mounts())
+}
+
+/// Leaves out the anonymous volumes, and those that a release has put in their place.
+fn as_written(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    spec.remove_implicit_volumes();
+    for container in spec.container_specs_mut() {
+        container.mounts.retain(|it| !it.is_anonymous_volume());
+    }
+    spec
 }
 
 fn observe(
@@ -167,7 +177,7 @@ fn observe(
                 );
             }
         }
-        let json = |spec: &ServiceSpec| serde_json::to_value(spec).unwrap_or_default();
+        let json = |spec: &ServiceSpec| serde_json::to_value(as_written(spec)).unwrap_or_default();
         compare(&json(new), &json(old), &new.name, &mut observations);
     }
     for config in &stack.configs {

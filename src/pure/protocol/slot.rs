@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::ServiceId;
-use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::service::Labels;
 use swarmr_state::assignment::AssignedLogin;
 
@@ -22,8 +21,8 @@ pub enum SlotRequest {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ImagePull {
     pub service: ServiceId,
-    pub login: Option<AssignedLogin>,
-    pub policy: Option<PullPolicy>,
+    /// In the order in which they are tried.
+    pub logins: Vec<AssignedLogin>,
 }
 
 /// Makes the data of the volume `from` that of the volume `to`, which is created if necessary. A running

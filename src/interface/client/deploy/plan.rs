@@ -1,6 +1,8 @@
 //! A release that the cluster plans and carries out. A preview prints the plan, and a deployment applies it.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmr_api_types::Service;
@@ -20,6 +22,8 @@ use super::{ChangeLog, DeployError, DeployOptions, RollbackError, files, network
 use crate::{Client, ClientError};
 
 const WITHOUT_FILES: &str = "the release is kept without its Compose files, because they exceed 512 KiB or their inline secrets cannot be removed";
+/// The time between two plans while a node pulls an image. The manager waits too.
+const PULL_POLL: Duration = Duration::from_millis(200);
 
 /// The changes of a deployment or a rollback, with the request that applies exactly those.
 #[derive(Debug)]
@@ -32,7 +36,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Plans a deployment. It only reads.
+    /// Plans a deployment. It only reads, and waits for the images that the options have a node pull.
     pub async fn deployment(
         options: &DeployOptions<'_>,
         release_options: &ReleaseOptions,
@@ -75,6 +79,18 @@ impl Plan {
             },
         };
         let mut plan = Self::request(client, stack.name, request, newest).await?;
+        let mut announced = BTreeSet::new();
+        while !plan.preview.pulling.is_empty() {
+            for image in plan.preview.pulling {
+                if announced.insert(image.clone()) {
+                    change_log.note(&format!("pulling image {image}"));
+                }
+            }
+            tokio::time::sleep(PULL_POLL).await;
+            // Only applying it must fail if another release has begun meanwhile.
+            plan.request.options.after = None;
+            plan = Self::request(client, plan.stack, plan.request, plan.newest).await?;
+        }
         plan.preview.warnings.extend(network_warnings);
         if !has_files && plan.has_changes() {
             plan.preview.warnings.push(WITHOUT_FILES.to_owned());

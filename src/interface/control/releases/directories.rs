@@ -96,7 +96,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn stored(&self, spec: &ServiceSpec) -> Option<&'a Service> {
+    pub(super) fn stored(&self, spec: &ServiceSpec) -> Option<&'a Service> {
         let service: &'a Service = self.state.service_named(&spec.name)?;
         self.has_label(&service.spec.labels).then_some(service)
     }

@@ -12,6 +12,7 @@ mod quota;
 mod rotation;
 mod runs;
 mod services;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -22,13 +23,16 @@ use swarmr_api_types::release::{self as wire, ReleaseSpecs};
 use swarmr_api_types::release_plan::{PlannedAction, PlannedChange, ReleaseOptions, ReleasePlan};
 use swarmr_compose::compare::changed_fields;
 use swarmr_compose::references::resolve_all;
+use swarmr_protocol::slot::Adoption;
 use swarmr_spec::file::FileId;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Labels, STACK_LABEL};
 use swarmr_spec::summary::Summary;
-use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, ServiceId, ServiceSpec, Timestamp};
+use swarmr_spec::{
+    ConfigSpec, Mode, NetworkId, NodeId, SecretSpec, ServiceId, ServiceSpec, Timestamp,
+};
 use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::files::payload_digest;
 use swarmr_state::objects::release::{Release, ReleaseOrigin};
@@ -37,6 +41,7 @@ use swarmr_state::{Feature, Op, RegistryAuth, State};
 
 pub use self::directories::FoundDirectories;
 pub use self::files::FileEntry;
+pub use self::slots::{Predecessor, SlotChange, SlotFacts, keeps_slots};
 use crate::references::resolve_selector_network;
 use crate::request::{RequestContext, RequestError};
 
@@ -73,6 +78,8 @@ pub trait Validator: Debug + Sync {
 pub struct Planned {
     pub preview: ReleasePlan,
     pub commit: ReleaseCommit,
+    /// What these nodes must have done before the commit is proposed.
+    pub adoptions: Vec<(NodeId, Adoption)>,
 }
 
 #[derive(Debug)]
@@ -82,6 +89,7 @@ pub struct Planner<'a> {
     state: &'a State,
     stack: &'a str,
     options: &'a ReleaseOptions,
+    slot_facts: &'a SlotFacts,
     now: Timestamp,
     /// The names of the existing networks by ID.
     network_names: BTreeMap<String, String>,
@@ -98,6 +106,7 @@ pub struct Planner<'a> {
     service_warnings: Summary,
     effects: Vec<Op>,
     removals: Vec<StackObject>,
+    adoptions: Vec<(NodeId, Adoption)>,
     /// The names of old generations of the secrets and configs that get a new one.
     old_generations: BTreeMap<FileId, String>,
     /// The generations that may give way to new objects in a full quota, unless they are in use.
@@ -120,6 +129,7 @@ impl<'a> Planner<'a> {
             state,
             stack,
             options,
+            slot_facts: &slots::NO_FACTS,
             now: api.control.cluster_time(state),
             network_names: networks
                 .map(|(id, name)| (id.to_string(), name.to_owned()))
@@ -133,9 +143,14 @@ impl<'a> Planner<'a> {
             service_warnings: Summary::default(),
             effects: Vec::new(),
             removals: Vec::new(),
+            adoptions: Vec::new(),
             old_generations: BTreeMap::new(),
             evictable: BTreeSet::new(),
         }
+    }
+
+    pub fn with_slot_facts(self, slot_facts: &'a SlotFacts) -> Self {
+        Self { slot_facts, ..self }
     }
 
     pub fn deployment(
@@ -162,6 +177,7 @@ impl<'a> Planner<'a> {
         {
             route.rename_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
         }
+        self.plan_slots(&mut specs.services, false)?;
         self.plan_specs(&mut specs, &desired.logins)?;
         self.retire_shipped_files::<SecretSpec>(&secrets);
         self.retire_shipped_files::<ConfigSpec>(&configs);
@@ -211,6 +227,7 @@ impl<'a> Planner<'a> {
                 .networks
                 .sort_by(|left, right| left.target.cmp(&right.target));
         }
+        self.plan_slots(&mut specs.services, true)?;
         self.keep_directory_bindings(&mut specs.services);
         self.plan_specs(&mut specs, &BTreeMap::new())?;
         // A release leaves out a service that has only the stack's label, and not its prefix.
@@ -350,6 +367,7 @@ impl<'a> Planner<'a> {
         }
         Planned {
             preview: self.preview,
+            adoptions: self.adoptions,
             commit: ReleaseCommit {
                 stack: self.stack.to_owned(),
                 author: self.api.caller.name(),

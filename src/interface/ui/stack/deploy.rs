@@ -185,7 +185,10 @@ async fn run(
     let mut change_log = ChangeLog::new(&log, mode, false);
     let stack = converted.redeployment.stack.clone();
     let source = converted.source.clone();
-    let release_options = ReleaseOptions::default();
+    let release_options = ReleaseOptions {
+        pull_images: mode == DeployMode::Apply,
+        ..ReleaseOptions::default()
+    };
     let plan = Plan::deployment(&options, &release_options, stack, source, &change_log).await;
     let result = match plan {
         Ok(plan) => carry_out(&plan, &client, Some(form), &mut change_log).await,

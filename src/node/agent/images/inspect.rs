@@ -43,8 +43,8 @@ impl ImageInspector {
         let desired = DesiredImage {
             service: pull.service,
             reference: reference.to_owned(),
-            login: pull.login.and_then(|login| fetcher.login(&login)),
-            policy: pull.policy,
+            login: fetcher.login(&Vec::from_iter(&pull.logins)),
+            policy: None,
         };
         let pulling = Box::pin(async move {
             let progress = watch::Sender::default();

@@ -61,4 +61,12 @@ impl RollingExtension {
     pub const fn has_bounds(&self) -> bool {
         self.max_surge.is_some() || self.max_unavailable.is_some()
     }
+
+    /// Returns whether a slot may have two tasks at once. An unavailability of 0 alone implies a surge of 1.
+    pub fn surges(&self) -> bool {
+        match self.max_surge {
+            Some(surge) => !surge.is_zero(),
+            None => self.max_unavailable.is_some_and(Amount::is_zero),
+        }
+    }
 }

@@ -64,7 +64,7 @@ fn an_implicit_volume_replaces_an_anonymous_one_and_stops_first() {
     let data = lowered.mount_at(&at("/data")).unwrap();
     assert_eq!(data.options["VolumeOptions"]["NoCopy"], true);
     assert_eq!(lowered.update_policy().order, UpdateOrder::StopFirst);
-    assert!(validate(&lowered).is_ok());
+    assert!(validate(&lowered).is_empty());
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn slots_keep_their_host_names_and_new_ones_get_the_default() {
     assert_eq!(in_slot(&template, "31"), "c0ffee");
     spec.task_template.container_spec.hostname = template;
     assert!(spec.has_kept_hostnames() && !spec.takes_slot_hostname());
-    assert!(validate(&spec).is_ok());
+    assert!(validate(&spec).is_empty());
 }
 
 #[test]

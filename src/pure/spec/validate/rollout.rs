@@ -75,10 +75,6 @@ fn check_strategy(
     );
     let starts_first = config.is_some_and(|it| it.order == Some(UpdateOrder::StartFirst));
     let is_zero = |amount: Option<Amount>| amount.is_some_and(Amount::is_zero);
-    // An unavailability of 0 alone implies a surge of 1.
-    let surges = rolling
-        .max_surge
-        .map_or(is_zero(rolling.max_unavailable), |it| !it.is_zero());
     let conflict = if spec.mode.is_job() {
         "jobs have no rolling updates"
     } else if spec.ordered().is_some() {
@@ -89,7 +85,7 @@ fn check_strategy(
         "Recreate stops all old tasks first, so it excludes MaxSurge, MaxUnavailable, steps and start-first order"
     } else if is_zero(rolling.max_surge) && rolling.max_unavailable.is_none_or(Amount::is_zero) {
         "with no surge and no unavailability, no task could ever be replaced"
-    } else if surges && spec.is_strict_single() {
+    } else if rolling.surges() && spec.is_strict_single() {
         "a surge runs two tasks of a slot at once, which StrictSingle forbids"
     } else {
         if starts_first || config.is_some_and(|it| it.parallelism > 1) {

@@ -61,7 +61,8 @@ impl State {
                 continue;
             };
             for registry in registries(spec) {
-                let found = self.logins_of(service, spec, registry);
+                let own = self.own_login(service, spec, registry);
+                let found = self.logins_of(service.id, registry, own);
                 for (rank, login) in found.into_iter().enumerate() {
                     logins.extend(login.map(|login| ((service.id, registry, rank), login)));
                 }
@@ -99,19 +100,19 @@ impl State {
         own.or_else(|| service.logins.get(registry).cloned())
     }
 
-    fn logins_of(
+    /// Returns a service's `own` credentials for a registry, and then the cluster's.
+    pub fn logins_of(
         &self,
-        service: &Service,
-        spec: &ServiceSpec,
+        service: ServiceId,
         registry: &str,
+        own: Option<SecretPayload>,
     ) -> [Option<AssignedLogin>; 2] {
         let assigned = |auth, helper| AssignedLogin {
-            service: service.id,
+            service,
             registry: registry.to_owned(),
             auth,
             helper,
         };
-        let own = self.own_login(service, spec, registry);
         let cluster = self
             .registries
             .get(registry)

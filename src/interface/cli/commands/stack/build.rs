@@ -1,12 +1,15 @@
 //! `stack deploy --build`: builds the images of the services that have `build`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
 
 use clap::Args;
+use swarmr_api_types::release_plan::ReleasePlan;
 use swarmr_client::deploy::{DeployMode, files_of};
 use swarmr_compose::{Finding, PrivateFiles, Stack, StackBuild, StackPullPolicy, summarize};
 use swarmr_spec::image::familiar;
 use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::protection::PATH_BACKUP_LABEL;
 
 use super::private_files;
 use super::source::Source;
@@ -45,6 +48,43 @@ pub(super) struct BuildSettings {
     pub(super) with_registry_auth: bool,
 }
 
+/// The directories of its image that each service's Dockerfile copies the source to.
+#[derive(Default)]
+pub(super) struct SourceDirectories(BTreeMap<String, Vec<PathBuf>>);
+
+impl SourceDirectories {
+    fn of(stack: &Stack, builds: &[SharedBuild<'_>]) -> Self {
+        let mut directories = BTreeMap::new();
+        for shared in builds {
+            let sources = shared.job.source_directories();
+            for build in shared.services.iter().filter(|_| !sources.is_empty()) {
+                let name = format!("{}_{}", stack.name, build.service);
+                directories.insert(name, sources.clone());
+            }
+        }
+        Self(directories)
+    }
+
+    /// Like [`check_volumes`], for the volumes that a release adds.
+    pub(super) fn check(&self, plan: &ReleasePlan) -> Result<(), Failure> {
+        let mut errors = Vec::new();
+        for (service, sources) in &self.0 {
+            let paths = plan.implicit_volumes.get(service).into_iter().flatten();
+            for path in paths.filter(|path| sources.iter().all(|it| it.starts_with(path))) {
+                errors.push(format!(
+                    "service {service} would keep a volume at {path}, over the source that its Dockerfile \
+                     copies there, so changes to the source would never be deployed; declare volumes only \
+                     where it writes, or add {PATH_BACKUP_LABEL}{path}=off to its deploy.labels"
+                ));
+            }
+        }
+        if errors.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::usage(SafeText::join(errors, "\n")).next("The stack was not changed."))
+    }
+}
+
 impl BuildFlags {
     /// Finds the files of the project that the stack's builds do not get.
     pub(super) fn find_private_files(
@@ -69,7 +109,7 @@ impl BuildFlags {
         context: &Context,
         stack: &mut Stack,
         settings: BuildSettings,
-    ) -> Result<(), Failure> {
+    ) -> Result<SourceDirectories, Failure> {
         if self.build {
             return self.build_images(context, stack, settings).await;
         }
@@ -83,7 +123,7 @@ impl BuildFlags {
             self.build_images(context, stack, settings).await?;
             stack.builds.extend(others);
         }
-        Ok(())
+        Ok(SourceDirectories::default())
     }
 
     /// Builds the images of the selected services, and those that they are built from.
@@ -92,7 +132,7 @@ impl BuildFlags {
         context: &Context,
         stack: &mut Stack,
         settings: BuildSettings,
-    ) -> Result<(), Failure> {
+    ) -> Result<SourceDirectories, Failure> {
         report_findings(context, &stack.builds)?;
         check_names(&stack.builds)?;
         remove_build_secrets(stack);
@@ -123,8 +163,10 @@ impl BuildFlags {
             pending.extend(unused.iter().copied().filter(|other| shared.needs(other)));
             builds.push(shared);
         }
+        let mut sources = SourceDirectories::default();
         if self.refuses_hidden_source {
             check_volumes(stack, &builds)?;
+            sources = SourceDirectories::of(stack, &builds);
         }
         left_out::refuse(builds.iter().flat_map(|it| it.job.missed_files()).collect())?;
         let notes = BTreeSet::from_iter(builds.iter().flat_map(|it| it.job.left_out()));
@@ -138,7 +180,7 @@ impl BuildFlags {
             for build in &mut stack.builds {
                 build.is_named = false;
             }
-            return Ok(());
+            return Ok(sources);
         }
         let images = graph.run(context, settings.is_quiet).await;
         let mut images = images.map_err(|mut failure| {
@@ -149,7 +191,7 @@ impl BuildFlags {
         for build in &mut stack.builds {
             build.built = images.remove(&build.service);
         }
-        Ok(())
+        Ok(sources)
     }
 
     async fn job(&self, build: &StackBuild, settings: &BuildSettings) -> Result<BuildJob, Failure> {

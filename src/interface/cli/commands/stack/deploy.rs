@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::application::guards::last_source;
 use super::application::takeover::Takeover;
-use super::build::{self, BuildFlags, BuildSettings};
+use super::build::{self, BuildFlags, BuildSettings, SourceDirectories};
 use super::git;
 use super::images::ImageFlags;
 use super::release::ReleaseCommand;
@@ -73,6 +73,8 @@ pub(super) struct DeployFlags {
     pub(super) quiet: bool,
     #[command(flatten)]
     pub(super) images: ImageFlags,
+    #[arg(skip)]
+    pub(super) keeps_slots: bool,
 }
 
 #[derive(Debug, Args)]
@@ -122,7 +124,7 @@ pub(super) async fn release(
     // Not afterwards, because the working tree may change during a long build.
     let commit = git::commit_of(&source.directory);
     let (commit, built) = tokio::join!(commit, args.build.run(context, &mut stack, settings));
-    built?;
+    let sources = built?;
     source.git = commit;
     let routed = stack.services.iter().filter(|spec| spec.has_routes());
     let mut routed: Vec<String> = routed.map(|spec| spec.name.clone()).collect();
@@ -148,10 +150,12 @@ pub(super) async fn release(
         imports_from: takeover.map(Takeover::node_id),
         supersede: args.supersede || args.stop_migrations,
         stop_migrations: args.stop_migrations,
+        keep_slots: args.keeps_slots,
+        pull_images: args.keeps_slots && !args.dry_run,
         ..ReleaseOptions::default()
     };
     let began_waiting = Instant::now();
-    deploy(&command, stack, source, &args.images, &options, takeover).await?;
+    deploy(&command, stack, source, &args.images, &options, &sources, takeover).await?;
     // Without the flag, the released exit code depends only on the tasks.
     if args.build.build && command.waits() {
         let deadline = match args.timeout {
@@ -198,7 +202,8 @@ pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failur
         prune: args.prune,
         ..ReleaseOptions::default()
     };
-    deploy(&command, stack, source, &args.images, &options, None).await
+    let sources = SourceDirectories::default();
+    deploy(&command, stack, source, &args.images, &options, &sources, None).await
 }
 
 async fn deploy(
@@ -207,6 +212,7 @@ async fn deploy(
     source: ReleaseSource,
     images: &ImageFlags,
     release_options: &ReleaseOptions,
+    sources: &SourceDirectories,
     takeover: Option<&Takeover<'_>>,
 ) -> Result<(), Failure> {
     let client = &command.context.client;
@@ -226,6 +232,7 @@ async fn deploy(
             &change_log,
         )
         .await?;
+        sources.check(&plan.preview)?;
         // Only now, so that every refusal comes while the old containers serve.
         if let Some(takeover) = takeover {
             Box::pin(takeover.begin(&plan)).await?;

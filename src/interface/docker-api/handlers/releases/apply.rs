@@ -1,5 +1,6 @@
 //! The endpoints that preview and begin a release. Both use the same plan.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -8,18 +9,21 @@ use swarmr_api_types::ErrorCode;
 use swarmr_api_types::release as wire;
 use swarmr_api_types::release_plan::{ReleasePlan, Rotation, StackStatus};
 use swarmr_control::compute;
-use swarmr_control::releases::{Deployment, FoundDirectories, Planned, Planner};
+use swarmr_control::releases::{
+    Deployment, FoundDirectories, Planned, Planner, SlotFacts, keeps_slots,
+};
 use swarmr_control::request::{RequestError, WriteError};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::summary::{FEW_SUBJECTS, Summary};
-use swarmr_spec::{ConfigSpec, SecretSpec};
+use swarmr_spec::{ConfigSpec, SecretSpec, ServiceSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
 use swarmr_state::{Op, Reply, State};
 
 use super::request::{DockerValidator, Request};
+use super::slots::{self, Findings, Survey};
 use super::{created_response, directories, find, require_services, rollback_problems};
 use crate::HandlerResult;
 use crate::context::Api;
@@ -63,10 +67,21 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
         }
     }
     let found = directories::locate(api, &state, &request).await;
+    let pulls = request.options.pull_images;
+    let findings = survey(api, (&state, &unrestricted), stack, &request, pulls).await?;
+    let facts = &findings.facts;
     let Planned {
         mut preview,
         commit,
-    } = compute::run(|| plan(api, &state, stack, &request, &found)).await?;
+        ..
+    } = compute::run(|| plan(api, &state, stack, &request, (&found, facts))).await?;
+    if !findings.missing.is_empty() && !request.rollback {
+        preview.notes.push(format!(
+            "the plan lacks the volumes of these images, which no node has yet: {}",
+            findings.missing.join(", ")
+        ));
+    }
+    preview.pulling = findings.pulling;
     match compute::run(|| api.check_release(&commit, &unrestricted)).await {
         // Only a caller who is allowed to mount a path may learn whether it exists.
         Ok(()) => {
@@ -126,14 +141,28 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
         }
     }
     let found = directories::locate(api, &state, &request).await;
-    let Planned { preview, commit } =
-        compute::run(|| plan(api, &state, stack, &request, &found)).await?;
+    let findings = survey(api, (&state, &unrestricted), stack, &request, true).await?;
+    if let Some(image) = findings.pulling.first() {
+        return Err(stale(format!(
+            "a node is still pulling image {image}, so nothing was applied; try again"
+        )));
+    }
+    let facts = &findings.facts;
+    let Planned {
+        preview,
+        commit,
+        adoptions,
+    } = compute::run(|| plan(api, &state, stack, &request, (&found, facts))).await?;
     if options
         .plan_digest
         .as_ref()
         .is_some_and(|it| *it != preview.digest)
     {
         return Err(changed_since_plan(stack));
+    }
+    if !adoptions.is_empty() {
+        compute::run(|| api.check_release(&commit, &unrestricted)).await?;
+        Box::pin(slots::adopt(api, &unrestricted, &adoptions)).await?;
     }
     if let Some(node) = options.imports_from {
         imports::hold(api, &state, node, stack).await?;
@@ -148,18 +177,61 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
     created_response(&api.local_state(), stack, version)
 }
 
+/// Only a caller who may deploy the stack gets to ask the nodes. A rollback pulls nothing in advance.
+async fn survey(
+    api: &Api,
+    (state, unrestricted): (&State, &State),
+    stack: &str,
+    request: &Request,
+    pulls: bool,
+) -> Result<Findings, ApiError> {
+    if request.rotation.is_some()
+        || !keeps_slots(state, stack, &request.options)
+        || api.authorize_stack(stack, unrestricted).is_err()
+    {
+        return Ok(Findings::default());
+    }
+    let (specs, logins) = compute::in_place(|| -> Result<_, ApiError> {
+        let Some(desired) = &request.stack else {
+            let released = rollback_target(api, state, stack, request)?.services.iter();
+            let specs = Vec::from_iter(released.map(|it| ServiceSpec::clone(&it.spec)));
+            return Ok((specs, BTreeMap::new()));
+        };
+        let specs = desired.specs()?;
+        let logins = desired.logins(&specs);
+        Ok((specs, logins))
+    })?;
+    let survey = Survey {
+        api,
+        state: unrestricted,
+        stack,
+        specs: &specs,
+        logins: &logins,
+        pulls: pulls && !request.rollback,
+    };
+    let findings = Box::pin(survey.run()).await;
+    if findings.failures.is_empty() {
+        return Ok(findings);
+    }
+    let failures = findings.failures.join("\n  ");
+    Err(ApiError::bad_request(format!(
+        "invalid release:\n  {failures}"
+    )))
+}
+
 fn plan(
     api: &Api,
     state: &State,
     stack: &str,
     request: &Request,
-    found: &FoundDirectories,
+    (found, facts): (&FoundDirectories, &SlotFacts),
 ) -> Result<Planned, ApiError> {
     let newest = state.newest_release(stack).map_or(0, |it| it.number);
     if request.options.after.is_some_and(|it| it != newest) {
         return Err(changed_since_plan(stack));
     }
     let planner = Planner::new(api, &DockerValidator, state, stack, &request.options);
+    let planner = planner.with_slot_facts(facts);
     let planned = match (&request.stack, &request.rotation) {
         (Some(desired), _) if api.is_viewer_of(state, &format!("{stack}_")) => {
             preview_for_viewer(planner, desired.decode()?, found)

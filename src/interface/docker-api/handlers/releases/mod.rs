@@ -4,6 +4,7 @@ mod apply;
 mod check;
 mod directories;
 mod request;
+mod slots;
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request::MAX_BYTES;
 use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::{Nanos, NetworkId, ServiceSpec};
-use swarmr_state::Op;
+use swarmr_state::{Op, RegistryAuth};
 
 use crate::admit;
 use crate::handlers::files::FileResource;
@@ -96,17 +96,12 @@ impl Request {
 impl RawStack {
     pub(super) fn decode(&self) -> Result<Deployment, ApiError> {
         let specs = ReleaseSpecs {
-            services: decode_all(&self.services)?,
+            services: self.specs()?,
             selector_services: decode_all(&self.selector_services)?,
             network_policies: decode_all(&self.network_policies)?,
         };
-        let logins = specs.services.iter().filter_map(|spec| {
-            let image = &spec.task_template.container_spec.image;
-            let login = decode_login(self.registry_auth.get(&spec.name)?, image)?;
-            Some((spec.name.clone(), login))
-        });
         Ok(Deployment {
-            logins: logins.collect(),
+            logins: self.logins(&specs.services),
             specs,
             networks: decode_all(&self.networks)?,
             secrets: decode_files(&self.secrets)?,
@@ -117,6 +112,19 @@ impl RawStack {
                 .pop()
                 .unwrap_or_default(),
         })
+    }
+
+    pub(super) fn specs(&self) -> Result<Vec<ServiceSpec>, ApiError> {
+        decode_all(&self.services)
+    }
+
+    pub(super) fn logins(&self, specs: &[ServiceSpec]) -> BTreeMap<String, RegistryAuth> {
+        let logins = specs.iter().filter_map(|spec| {
+            let image = &spec.task_template.container_spec.image;
+            let login = decode_login(self.registry_auth.get(&spec.name)?, image)?;
+            Some((spec.name.clone(), login))
+        });
+        logins.collect()
     }
 
     fn check_size(&self) -> Result<(), ApiError> {

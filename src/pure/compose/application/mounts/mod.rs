@@ -2,10 +2,11 @@
 //!
 //! The nodes do not have the client's paths, so each mount of one is replaced here: `choice` decides with
 //! what, and `shipped` turns files into secrets. `host` declares the directories of the nodes, and
-//! `replaced` refuses a mount that would leave its data behind.
+//! `replaced` refuses a mount that would leave its data behind. `masks` go with a source mount.
 
 mod choice;
 mod host;
+mod masks;
 mod replaced;
 mod shipped;
 
@@ -132,6 +133,9 @@ impl Application {
         for (mount, replacement) in planned {
             if !refused.contains(&mount.source) {
                 mount.report(&replacement, request, findings);
+            }
+            if matches!(replacement, Replacement::Image) {
+                mount.drop_masks(tree, findings);
             }
             self.replace(&mount, replacement, tree, request);
         }

@@ -50,8 +50,13 @@ impl Application {
                 else {
                     continue;
                 };
+                // The file has never named such a volume.
+                let keep = match old.origin() {
+                    Some(_) => format!("mount a volume with 'name: \"{}\"' there", old.source),
+                    None => "undo the change".to_owned(),
+                };
                 let message = format!(
-                    "{} would start without its data in {}; undo the change, or add {line} to confirm it",
+                    "{} would start without its data in {}; {keep}, or add {line} to confirm it",
                     new.target,
                     describe(old)
                 );

@@ -1,17 +1,15 @@
 //! Refuses deployments that are valid, but most likely mistakes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use swarmr_compose::application::{outline, route_addresses};
-use swarmr_compose::{IMAGE, lost_variables};
+use swarmr_compose::lost_variables;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
-use swarmr_spec::protection::PATH_BACKUP_LABEL;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::routing::HttpRoute;
 
-use super::{report, specs};
+use super::specs;
 use crate::commands::project::PRODUCTION;
 use crate::commands::stack::source::{IgnoreWarnings, Source};
 use crate::connect::context::Context;
@@ -55,47 +53,6 @@ pub(super) fn check_env_files(lost: BTreeMap<String, BTreeSet<String>>) -> Resul
         "Nothing was changed. Create that file, or leave it empty to drop them. To take them from the \
          shell, list their names under \"environment\".",
     ))
-}
-
-/// Refuses to take a named volume away from the path where the service's image keeps its data.
-pub(super) async fn check_data(
-    context: &Context,
-    stack: &str,
-    deployed: &[ServiceSpec],
-    services: &[ServiceSpec],
-) -> Result<(), Failure> {
-    for old in deployed {
-        let Some(new) = services.iter().find(|new| new.name == old.name) else {
-            continue;
-        };
-        for (volume, path) in unmounted_volumes(old, new) {
-            let declared = report::image_volumes(context, stack, old).await;
-            if declared.iter().any(|it| Path::new(it) == Path::new(path)) {
-                let message = format!(
-                    "service {} would start without its data: {volume} is no longer mounted at {path}",
-                    new.name
-                );
-                return Err(Failure::new(Exit::Denied, message).next(format!(
-                    "Nothing was changed. Mount the volume there. If the service needs no data at that \
-                     path, add {PATH_BACKUP_LABEL}{path}=off to its deploy.labels."
-                )));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Returns the names and targets of the volumes in `old` at whose targets `new` mounts nothing.
-fn unmounted_volumes<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Vec<(&'a str, &'a str)> {
-    // Another image may keep its data at another path.
-    if old.labels.get(IMAGE) != new.labels.get(IMAGE) {
-        return Vec::new();
-    }
-    let mounts = old.task_template.container_spec.mounts.iter();
-    mounts
-        .filter(|mount| mount.is_named_volume() && !report::is_provided_for(new, &mount.target))
-        .map(|mount| (mount.source.as_str(), mount.target.as_str()))
-        .collect()
 }
 
 /// Tells another checkout of a project from another project in a directory of the same name.
@@ -160,26 +117,4 @@ pub(super) async fn check_production(
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::{IMAGE, ServiceSpec, unmounted_volumes};
-
-    #[test]
-    fn a_volume_is_unmounted_if_the_same_image_loses_its_path() {
-        let spec = |image: &str, target: &str| -> ServiceSpec {
-            let mount = json!({"Type": "volume", "Source": "rows", "Target": target});
-            let task = json!({"ContainerSpec": {"Image": image, "Mounts": [mount]}});
-            let spec = json!({"Name": "db", "Labels": {IMAGE: image}, "TaskTemplate": task});
-            serde_json::from_value(spec).unwrap()
-        };
-        let old = spec("db:1", "/data");
-        let unmounted = |image, target| unmounted_volumes(&old, &spec(image, target));
-        assert_eq!(unmounted("db:1", "/date"), [("rows", "/data")]);
-        assert_eq!(unmounted("db:1", "/data/"), []);
-        assert_eq!(unmounted("db:2", "/var/lib/db"), []);
-    }
 }

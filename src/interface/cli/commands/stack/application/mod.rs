@@ -22,7 +22,7 @@ use super::deploy::{self, DeployFlags};
 use super::source::IgnoreWarnings;
 use crate::commands::project::{PRODUCTION, ProjectArgs};
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 
 #[derive(Debug, Args)]
 #[command(mut_args(adapt))]
@@ -113,7 +113,11 @@ async fn deploy_project(
     let (mut stack, mut kept) = source.load_with(context, |request, files| {
         application.convert(request, files)
     })?;
-    omit_unknown_readiness(context, &mut stack.services).await;
+    if has_old_manager(context).await {
+        omit_unknown_settings(context, &application.deployed, &mut stack.services)?;
+    } else {
+        flags.keeps_slots = true;
+    }
     if let Some(namespace) = context.scope.name() {
         stack.qualify(namespace, context.scope.shared_networks());
     }
@@ -124,7 +128,6 @@ async fn deploy_project(
             application.lost_env_files(request, files, &stack, &previous)
         })?;
         guards::check_env_files(lost)?;
-        guards::check_data(context, &name, &application.deployed, &stack.services).await?;
     } else if application.environment.is_none() {
         guards::check_production(context, &outline.name, &name).await?;
     }
@@ -153,16 +156,11 @@ async fn deploy_project(
         Some(found) => Some(found.plan(context, &name, &mut stack, &directories).await?),
         None => None,
     };
-    let services = stack.services.clone();
-    // Before, while the data still exists, and after, when the new images are known.
-    let mut risks = report::Risks::new(context, &name, &services);
-    risks.warn().await;
     let release = deploy::release(context, &flags, stack, kept, takeover.as_ref());
     let mut deployed = Box::pin(release).await;
     if let Some(takeover) = &takeover {
         deployed = takeover.finish(deployed).await;
     }
-    risks.warn().await;
     deployed?;
     if !flags.quiet && !flags.dry_run {
         report::print_ports(context, &name).await;
@@ -170,14 +168,34 @@ async fn deploy_project(
     Ok(())
 }
 
-/// A manager of 0.3.0 would refuse the setting, so its services keep Swarm's rules.
-async fn omit_unknown_readiness(context: &Context, services: &mut [ServiceSpec]) {
+async fn has_old_manager(context: &Context) -> bool {
     let version = context.call(api::system::version()).await;
-    if version.is_ok_and(|it| it.platform.name.starts_with("swarmr 0.3.")) {
-        for extension in services.iter_mut().filter_map(|it| it.swarmr.as_mut()) {
-            extension.readiness = None;
-        }
+    version.is_ok_and(|it| it.platform.name.starts_with("swarmr 0.3."))
+}
+
+/// A manager of 0.3.0 would refuse the settings, so its services keep Swarm's rules. It would also take
+/// away the volumes that a newer manager has given them.
+fn omit_unknown_settings(
+    context: &Context,
+    deployed: &[ServiceSpec],
+    services: &mut [ServiceSpec],
+) -> Result<(), Failure> {
+    if let Some(spec) = deployed.iter().find(|spec| spec.has_slot_defaults()) {
+        let message = format!(
+            "this manager runs swarmr 0.3, and would take the volumes and host names of its slots away from service {}",
+            spec.name
+        );
+        return Err(Failure::new(Exit::Denied, message).next(
+            "Nothing was changed. Upgrade this manager, or deploy through one that is upgraded.",
+        ));
     }
+    context.say(
+        "warning: this manager runs swarmr 0.3, so anonymous volumes and host names end with their tasks",
+    );
+    for extension in services.iter_mut().filter_map(|it| it.swarmr.as_mut()) {
+        extension.readiness = None;
+    }
+    Ok(())
 }
 
 /// Without an answer, a data directory is refused as if it had no volume.
