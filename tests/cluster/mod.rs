@@ -62,6 +62,7 @@ mod routes;
 mod services;
 mod shipping_from_source;
 mod shutdown;
+mod slots;
 mod snapshots;
 mod stack_clients;
 mod stack_history;

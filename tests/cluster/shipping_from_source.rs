@@ -250,6 +250,11 @@ fn a_volume_may_not_hide_the_source() {
     project.fail(node, DEPLOY_PROJECT, "would never be deployed");
     write("/var/www/storage");
     project.succeed(node, DEPLOY_PROJECT);
+
+    let app = json!({"build": ".", "volumes": ["/var/www"]});
+    let file = json!({"name": "blog", "services": {"app": app}});
+    project.write("compose.yml", &file.to_string());
+    project.fail(node, DEPLOY_PROJECT, "io.swarmr.backup:/var/www=off");
 }
 
 /// Returns the files that the builds of a command were sent, without directories and `.dockerignore`.

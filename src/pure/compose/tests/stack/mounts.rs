@@ -66,6 +66,7 @@ fn local_mounts_are_replaced() {
         ),
         ("./new:/out, ./new:/in:ro", "volume /in, volume /out"),
         ("'.:/code:ro'", ""),
+        ("'.:/code:ro', /code/node_modules, /codes", "volume /codes"),
         (
             "/shared/other.conf:/o:ro, /app/rows:/data",
             "bind /data, bind /o",
