@@ -15,7 +15,6 @@ use swarmr_spec::import::{ComposeProject, ImportStep};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, ServiceId, image};
 use swarmr_state::assignment::AssignedLogin;
-use swarmr_state::objects::registry::Credential;
 use swarmr_state::{Node, State};
 
 use super::services::login;
@@ -132,21 +131,7 @@ async fn send(
 /// Returns the client's credentials for an image's registry, or else the cluster's.
 fn credentials(req: &BufferedRequest, state: &State, reference: &str) -> Option<AssignedLogin> {
     let registry = image::registry(reference);
-    let (auth, helper) = match login(&req.headers, reference) {
-        Some(own) => (Some(own.auth), None),
-        None => match &state
-            .registries()
-            .find(|it| it.name == registry)?
-            .credential
-        {
-            Credential::Login { auth, .. } => (Some(auth.clone()), None),
-            Credential::Helper(helper) => (None, Some(helper.clone())),
-        },
-    };
-    Some(AssignedLogin {
-        service: ServiceId::from_bits(0),
-        registry: registry.to_owned(),
-        auth,
-        helper,
-    })
+    let own = login(&req.headers, reference).map(|it| it.auth);
+    let logins = state.logins_of(ServiceId::from_bits(0), registry, own);
+    logins.into_iter().flatten().next()
 }

@@ -155,7 +155,16 @@ pub(super) async fn release(
         ..ReleaseOptions::default()
     };
     let began_waiting = Instant::now();
-    deploy(&command, stack, source, &args.images, &options, &sources, takeover).await?;
+    deploy(
+        &command,
+        stack,
+        source,
+        &args.images,
+        &options,
+        &sources,
+        takeover,
+    )
+    .await?;
     // Without the flag, the released exit code depends only on the tasks.
     if args.build.build && command.waits() {
         let deadline = match args.timeout {
@@ -203,7 +212,16 @@ pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failur
         ..ReleaseOptions::default()
     };
     let sources = SourceDirectories::default();
-    deploy(&command, stack, source, &args.images, &options, &sources, None).await
+    deploy(
+        &command,
+        stack,
+        source,
+        &args.images,
+        &options,
+        &sources,
+        None,
+    )
+    .await
 }
 
 async fn deploy(

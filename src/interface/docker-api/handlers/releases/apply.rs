@@ -68,13 +68,13 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
     }
     let found = directories::locate(api, &state, &request).await;
     let pulls = request.options.pull_images;
-    let findings = survey(api, (&state, &unrestricted), stack, &request, pulls).await?;
+    let findings = survey(api, &state, &unrestricted, stack, &request, pulls).await?;
     let facts = &findings.facts;
     let Planned {
         mut preview,
         commit,
         ..
-    } = compute::run(|| plan(api, &state, stack, &request, (&found, facts))).await?;
+    } = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
     if !findings.missing.is_empty() && !request.rollback {
         preview.notes.push(format!(
             "the plan lacks the volumes of these images, which no node has yet: {}",
@@ -141,7 +141,7 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
         }
     }
     let found = directories::locate(api, &state, &request).await;
-    let findings = survey(api, (&state, &unrestricted), stack, &request, true).await?;
+    let findings = survey(api, &state, &unrestricted, stack, &request, true).await?;
     if let Some(image) = findings.pulling.first() {
         return Err(stale(format!(
             "a node is still pulling image {image}, so nothing was applied; try again"
@@ -152,7 +152,7 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
         preview,
         commit,
         adoptions,
-    } = compute::run(|| plan(api, &state, stack, &request, (&found, facts))).await?;
+    } = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
     if options
         .plan_digest
         .as_ref()
@@ -180,7 +180,8 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
 /// Only a caller who may deploy the stack gets to ask the nodes. A rollback pulls nothing in advance.
 async fn survey(
     api: &Api,
-    (state, unrestricted): (&State, &State),
+    state: &State,
+    unrestricted: &State,
     stack: &str,
     request: &Request,
     pulls: bool,
@@ -224,7 +225,8 @@ fn plan(
     state: &State,
     stack: &str,
     request: &Request,
-    (found, facts): (&FoundDirectories, &SlotFacts),
+    found: &FoundDirectories,
+    facts: &SlotFacts,
 ) -> Result<Planned, ApiError> {
     let newest = state.newest_release(stack).map_or(0, |it| it.number);
     if request.options.after.is_some_and(|it| it != newest) {
