@@ -76,7 +76,11 @@ impl<'a> SlotChange<'a> {
         let mut paths = BTreeSet::new();
         if let Some(deployed) = self.deployed {
             for (name, container) in deployed.lasting_containers() {
-                paths.extend(self.declared_by(name, &container.spec.image));
+                // A tag may name another image by now, so a running container knows better.
+                let mut running = self.predecessors().iter();
+                if !running.any(|it| it.container == name && it.error.is_none()) {
+                    paths.extend(self.declared_by(name, &container.spec.image));
+                }
             }
             let volumes = deployed.implicit_volumes();
             let volumes = volumes.filter(|(_, mount)| mount.origin() == Some(Origin::Image));

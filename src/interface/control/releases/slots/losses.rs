@@ -92,10 +92,7 @@ impl SlotChange<'_> {
     }
 
     fn is_newly_declared(self, at: &ContainerPath) -> bool {
-        let is_new = |(name, image): (&str, &str)| {
-            name == at.container && self.old_image(name).is_some_and(|old| old != image)
-        };
-        self.images().any(is_new) && !self.old_declared().contains(at)
+        self.old_image(&at.container).is_some() && !self.old_declared().contains(at)
     }
 }
 

@@ -152,7 +152,10 @@ fn a_running_container_passes_on_its_host_name_and_its_path() {
     assert_eq!(implicit(&result), [OLD]);
     assert!(result.hostname_template().contains("\"1\"}}c0ffee"));
     assert_eq!(update(&result, &spec("db:16", &[])), Ok(result));
-    assert!(deploy_with(&facts, Some(&old), &spec("db:18", &[])).is_err());
+    let newer = spec("db:18", &[]);
+    assert!(deploy_with(&facts, Some(&old), &newer).is_err());
+    // The tag has moved since the container was created.
+    assert!(deploy_with(&facts, Some(&newer), &newer).is_err());
 }
 
 #[test]
