@@ -185,7 +185,7 @@ pub(super) async fn pin_all(
 }
 
 fn deployed<'a>(existing: &'a [Service], spec: &ServiceSpec) -> Option<&'a ServiceSpec> {
-    let mut specs = existing.iter().map(|service| &service.spec);
+    let mut specs = existing.iter().map(|service| &*service.spec);
     specs.find(|it| it.name == spec.name)
 }
 

@@ -12,7 +12,6 @@ use swarmr_api_types::release_plan::{
 };
 use swarmr_compose::{Stack, StackFile, advice_with_keys};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::ServiceSpec;
 use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::release::{MAX_SOURCE_BYTES, ReleaseSource};

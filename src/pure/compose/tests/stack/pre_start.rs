@@ -45,7 +45,7 @@ fn steps_are_jobs_that_follow_each_other() {
         let policy = job.task_template.restart_policy.as_ref().unwrap();
         assert_eq!(policy.condition(), RestartCondition::None);
         assert_eq!(job.replicas(), Some(1));
-        assert!(job.mounts().eq(app.mounts()));
+        assert!(job.mounts().eq(&app.task_template.container_spec.mounts));
         assert_eq!(json!(job.networks()), json!([{"Target": "s_default"}]));
     }
     assert_eq!(stack.disabled_services, ["s_debug", "s_debug-pre-start-1"]);
