@@ -20,7 +20,6 @@ use swarmr_state::{Node, State};
 use super::services::login;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::lenient::{as_sent, decode};
 
 /// Number of nodes that are asked concurrently.
 const CONCURRENCY: usize = 64;
@@ -62,7 +61,9 @@ async fn inspect(api: &Api, node: Arc<Node>, stack: &str, directory: &str) -> Pr
 }
 
 pub(crate) async fn step(api: &Api, req: &BufferedRequest, stack: &str) -> HandlerResult {
-    let step: ImportStep = decode(as_sent(&req.body)?)?;
+    // A step without a value is a string, which the decoder for objects would refuse.
+    let step: ImportStep = serde_json::from_slice(&req.body)
+        .map_err(|error| ApiError::bad_request(format!("invalid step: {error}")))?;
     let state = api.read().await?;
     let node = state.find_node(req.query.get("node").unwrap_or_default())?;
     let login = match &step {
