@@ -94,6 +94,7 @@ fn check(hosts: &Hosts) -> Result<()> {
     write_project(server, &project())?;
     in_project(server, "mkdir pg; chown 999:999 pg; compose up -d")?.ok()?;
     append(server, CONTAINERS, &[], "compose")?;
+    in_project(server, "engine exec shop-web-1 chown 7 /state")?.ok()?;
 
     let mut broken = project();
     broken["services"]["seed"] = json!({
@@ -141,9 +142,11 @@ fn check(hosts: &Hosts) -> Result<()> {
     let way_back = "mv pg pg.old; mkdir pg; \
         swarmr volume backup $(engine volume ls -q | grep ^shop_pg-) | tar -x --numeric-owner -C pg; \
         compose create; \
-        swarmr volume backup $(engine volume ls -q | grep ^shop_web-state-) | engine cp - shop-web-1:/state; \
-        compose up -d --force-recreate";
-    in_project(server, way_back)?.ok()?;
+        swarmr volume backup $(engine volume ls -q | grep ^shop_web-state-) | tar -x --numeric-owner -C \
+        $(engine inspect -f '{{range .Mounts}}{{println .Destination .Source}}{{end}}' shop-web-1 | sed -n 's|^/state ||p'); \
+        compose up -d --force-recreate; engine exec shop-web-1 stat -c %u /state";
+    let owner = in_project(server, way_back)?.ok()?;
+    ensure!(owner.trim() == "7", "{owner}");
     check_containers(server, "true always")?;
     append(server, CONTAINERS, &["compose", "again", "swarmr"], "back")
 }

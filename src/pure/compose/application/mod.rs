@@ -44,6 +44,8 @@ pub struct Application {
     pub environment: Option<Environment>,
     /// The names of the cluster's volumes. A data directory whose volume is among them is not refused.
     pub existing_volumes: BTreeSet<String>,
+    /// Whether the stack replaces a Compose project, whose data directories are copied.
+    pub is_import: bool,
     /// The argument of [`Stack::qualify`]. It may be empty.
     pub namespace: String,
 }

@@ -244,7 +244,11 @@ impl Planner<'_> {
         if container.is_running {
             self.live.insert(name.clone());
         }
-        self.transfer(spec, &volume, name, source, false);
+        // A directory within a data directory is copied with it.
+        let root = volume
+            .sub_path()
+            .and_then(|path| source.strip_suffix(path)?.strip_suffix('/'));
+        self.transfer(spec, &volume, name, root.unwrap_or(source), false);
         true
     }
 
@@ -265,7 +269,10 @@ impl Planner<'_> {
                 "{source} would become volume {volume}, and {} volume {}; give each its own volume",
                 other.source, other.volume
             ));
-        } else if !is_plain || volume.contains("{{") || mount.sub_path().is_some() {
+        } else if !is_plain
+            || volume.contains("{{")
+            || (mount.sub_path().is_some() && !self.site.directories.contains_key(&volume))
+        {
             self.refusals.insert(format!(
                 "{source} cannot be copied to {volume}, which is no plain local volume; copy it yourself, \
                  and run \"docker compose up\" first"

@@ -55,7 +55,7 @@ pub(super) struct DeployFlags {
     wait: bool,
     /// Maximum time to wait for an earlier release, and then for this one, such as 5m; the deployment
     /// continues afterwards [default: no limit]
-    #[arg(long = "wait-timeout")]
+    #[arg(long = "wait-timeout", visible_alias = "timeout")]
     #[arg(value_name = "DURATION", value_parser = parse::duration)]
     pub(super) timeout: Option<Nanos>,
     /// Roll back the whole stack after any failure: also a first deployment, a service that pauses on

@@ -5,7 +5,9 @@
 
 use std::path::Path;
 
-use super::{LocalFile, LocalMount, LocalPath, file_name, key, relative};
+use swarmr_spec::container::Mount;
+
+use super::{LocalFile, LocalMount, LocalPath, file_name, full_name, key, relative};
 use crate::application::{Application, entries, text};
 use crate::load::Request;
 use crate::node::Node;
@@ -36,6 +38,11 @@ pub(super) enum Replacement {
         /// Whether the client has files there, and the mount is not deployed with its volume.
         has_files: bool,
     },
+    /// A directory within the data directory `root`.
+    SubPath {
+        root: String,
+        path: String,
+    },
     /// The service's image is built from the directory.
     Image,
     /// The path on the node that the deployed service keeps its data in.
@@ -44,13 +51,15 @@ pub(super) enum Replacement {
 }
 
 impl Application {
+    /// Returns what the deployed service has at a mount's target.
+    pub(super) fn deployed_mount(&self, mount: &LocalMount, request: &Request) -> Option<&Mount> {
+        let container = container_of(&self.deployed, &request.name, &mount.service)?;
+        let mut mounts = container.mounts.iter();
+        mounts.find(|deployed| Path::new(&deployed.target) == Path::new(&mount.target))
+    }
+
     pub(super) fn choose(&self, mount: &LocalMount, tree: &Node, request: &Request) -> Replacement {
-        let container = container_of(&self.deployed, &request.name, &mount.service);
-        let mut deployed = container
-            .into_iter()
-            .flat_map(|container| &container.mounts);
-        let deployed =
-            deployed.find(|deployed| Path::new(&deployed.target) == Path::new(&mount.target));
+        let deployed = self.deployed_mount(mount, request);
         if deployed.is_some_and(|deployed| deployed.source.ends_with(&key(&mount.source, request)))
         {
             return Replacement::Volume { has_files: false };
@@ -89,8 +98,10 @@ impl Application {
                 relative(&mount.source, &request.folder.path)
             ))
         };
-        let has_volume =
-            !mount.is_read_only && !was_shipped && self.has_volume(&mount.source, tree, request);
+        let has_volume = !mount.is_read_only
+            && !was_shipped
+            && (self.uses_volume(&mount.source, tree, request)
+                || (self.existing_volumes).contains(&full_name(&mount.source, request)));
         // What cannot be configuration is data, unless it is deployed as configuration or is the project.
         let may_be_data = mount.may_be_written()
             && !was_shipped
@@ -121,6 +132,18 @@ impl Application {
                 if mount.may_be_written() && (file.content.is_empty() || is_binary(&file)) =>
             {
                 refusal("it is writable and holds no text; add :ro if it is only read")
+            }
+            // The application has been able to write there, and may rely on that.
+            LocalPath::File(_) if self.is_import && mount.may_be_written() => {
+                refusal("it would become read-only; add :ro if it is only read")
+            }
+            LocalPath::Directory(_) if self.is_import && mount.may_be_written() => {
+                Replacement::Refusal(format!(
+                    "{} would become read-only; add :ro if it is only read, or add \"{}: {{}}\" to the \
+                     top-level \"volumes\" to import it as data",
+                    relative(&mount.source, &request.folder.path),
+                    key(&mount.source, request)
+                ))
             }
             LocalPath::File(file) => Replacement::File(file),
             LocalPath::Directory(files) => Replacement::Directory(files),
@@ -153,7 +176,7 @@ impl LocalMount {
         self.is_at_data_path() || !(self.is_read_only || self.is_in_etc())
     }
 
-    fn is_named_as_file(&self) -> bool {
+    pub(super) fn is_named_as_file(&self) -> bool {
         let name = file_name(&self.source);
         name.contains('.') && !(name.starts_with('.') && self.is_at_data_path())
     }

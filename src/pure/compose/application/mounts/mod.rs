@@ -2,11 +2,13 @@
 //!
 //! The nodes do not have the client's paths, so each mount of one is replaced here: `choice` decides with
 //! what, and `shipped` turns files into secrets. `host` declares the directories of the nodes, and
-//! `replaced` refuses a mount that would leave its data behind. `masks` go with a source mount.
+//! `replaced` refuses a mount that would leave its data behind. `masks` go with a source mount, and
+//! `nested` keeps overlapping directories together.
 
 mod choice;
 mod host;
 mod masks;
+mod nested;
 mod replaced;
 mod shipped;
 
@@ -81,7 +83,7 @@ struct LocalMount {
 
 impl Application {
     /// Lists the data directories, despite mistakes in the files.
-    /// [`Self::convert`] refuses one that has files until its volume is in [`Self::existing_volumes`].
+    /// [`Self::convert`] refuses one that has files, except for an import.
     pub fn data_directories(
         &self,
         request: &Request,
@@ -115,16 +117,11 @@ impl Application {
         let mut refused = BTreeSet::new();
         for (mount, replacement) in &planned {
             if matches!(replacement, Replacement::Volume { has_files: true })
-                && !self.has_volume(&mount.source, tree, request)
+                && !self.is_import
+                && !self.uses_volume(&mount.source, tree, request)
                 && refused.insert(mount.source.clone())
             {
-                let message = format!(
-                    "{} has files, but the volume that replaces it would start empty; copy them with \
-                     \"swarmr import\", or add \"{}: {{}}\" to the top-level \"volumes\" to start without \
-                     them. If the service only reads them, add :ro",
-                    relative(&mount.source, &request.folder.path),
-                    key(&mount.source, request)
-                );
+                let message = self.describe_unused_files(&mount.source, request);
                 findings.error(&mount.place, &mount.at(), message);
             }
         }
@@ -181,16 +178,37 @@ impl Application {
                 *replacement = Replacement::Volume { has_files };
             }
         }
+        self.join_nested(&mut planned, request);
         planned
     }
 
-    /// Returns whether the volume for a directory exists, or the files declare it.
-    fn has_volume(&self, source: &str, tree: &Node, request: &Request) -> bool {
+    /// A volume from an earlier stack may be older or newer than the files.
+    fn describe_unused_files(&self, source: &str, request: &Request) -> String {
+        let shown = relative(source, &request.folder.path);
+        let line = format!(
+            "add \"{}: {{}}\" to the top-level \"volumes\"",
+            key(source, request)
+        );
+        let volume = full_name(source, request);
+        if self.existing_volumes.contains(&volume) {
+            format!(
+                "{shown} has files, and the volume that replaces it exists already; {line} to use that \
+                 volume, or run \"swarmr volume rm {volume}\" and \"swarmr import\" to use the files"
+            )
+        } else {
+            format!(
+                "{shown} has files, but the volume that replaces it would start empty; copy them with \
+                 \"swarmr import\", or {line} to start without them. If the service only reads them, add :ro"
+            )
+        }
+    }
+
+    /// Returns whether the volume for a directory is deployed, or the files declare it.
+    fn uses_volume(&self, source: &str, tree: &Node, request: &Request) -> bool {
         let name = full_name(source, request);
         let key = key(source, request);
         let mut deployed = self.deployed.iter().flat_map(|spec| spec.named_volumes());
-        self.existing_volumes.contains(&name)
-            || deployed.any(|mount| mount.source == name)
+        deployed.any(|mount| mount.source == name)
             || entries(tree, "volumes").iter().any(|it| it.key == key)
     }
 
@@ -229,10 +247,16 @@ impl Application {
             Replacement::Empty => mounts[index] = empty_directory(place, target),
             Replacement::Volume { .. } => {
                 let key = key(&mount.source, request);
-                drop(mounts[index].take("bind"));
-                set_text(&mut mounts[index], "type", "volume");
-                set_text(&mut mounts[index], "source", &key);
+                use_volume(&mut mounts[index], &key);
                 define(tree, "volumes", &key, map(place, &[]));
+            }
+            Replacement::SubPath { root, path } => {
+                use_volume(&mut mounts[index], &key(&root, request));
+                set(
+                    &mut mounts[index],
+                    "volume",
+                    map(place, &[("subpath", &path)]),
+                );
             }
             Replacement::NodePath(path) => set_text(&mut mounts[index], "source", &path),
             // A refused mount goes too, so that it causes no further errors.
@@ -286,7 +310,10 @@ impl LocalMount {
                 &shown,
                 "is shipped read-only; add :ro, or use a named volume if the service writes there",
             ),
-            Replacement::File(_) | Replacement::Directory(_) | Replacement::Image => {}
+            Replacement::File(_)
+            | Replacement::Directory(_)
+            | Replacement::SubPath { .. }
+            | Replacement::Image => {}
             Replacement::Empty => warn(
                 "missing directory",
                 &shown,
@@ -310,6 +337,12 @@ impl LocalMount {
             Replacement::Refusal(message) => findings.error(&self.place, &self.at(), message),
         }
     }
+}
+
+fn use_volume(mount: &mut Node, key: &str) {
+    drop(mount.take("bind"));
+    set_text(mount, "type", "volume");
+    set_text(mount, "source", key);
 }
 
 /// Like a bind mount, it hides the image's own files, such as a default site.

@@ -72,6 +72,7 @@ pub(super) fn application(deployed: Vec<ServiceSpec>) -> Application {
         deployed,
         environment: None,
         existing_volumes: Default::default(),
+        is_import: false,
         namespace: String::new(),
     }
 }

@@ -167,10 +167,54 @@ fn a_data_directory_is_accepted_once_it_has_a_volume() {
         volume: format!("s_{ROWS}"),
     };
     importing.existing_volumes.insert(expected.volume.clone());
+    let error = load(&importing, request.clone(), &files).unwrap_err();
+    assert!(error.contains("exists already"), "{error}");
+    importing.is_import = true;
     assert_eq!(found.len(), 2);
     assert_eq!(found[0].path, "./kept");
     assert_eq!(found[1], expected);
     load(&importing, request, &files).unwrap();
+}
+
+#[test]
+fn a_directory_within_a_data_directory_is_part_of_its_volume() {
+    for inner in ["./new/a/b:/in:ro", "./new/a/b:/in"] {
+        let mounts = format!("./new:/data, {inner}");
+        let deployed = services(&mounts, "");
+        let at = |target| deployed[0].mounts().find(|it| it.target == target).unwrap();
+        assert_eq!(at("/in").source, at("/data").source);
+        assert_eq!(at("/in").sub_path(), Some("a/b"));
+        assert_eq!(
+            mounting(&mounts, deployed.clone()).unwrap().0.services,
+            deployed
+        );
+    }
+}
+
+#[test]
+fn a_directory_around_a_data_directory_is_not_shipped_with_its_old_files() {
+    let error = mounting("./conf:/c:ro, ./conf/cache:/cache", Vec::new()).unwrap_err();
+    assert!(
+        error.contains("./conf/cache in it becomes a volume"),
+        "{error}"
+    );
+    mounting("./conf:/c:ro, ./conf/cache:/c/cache", Vec::new()).unwrap();
+}
+
+#[test]
+fn an_import_makes_nothing_read_only_unasked() {
+    let mut importing = application(Vec::new());
+    importing.is_import = true;
+    for (mounts, is_refused) in [
+        ("./site.conf:/app/db.json", true),
+        ("./conf:/config", true),
+        ("./conf:/config:ro, ./site.conf:/etc/site.conf", false),
+    ] {
+        let file = file(mounts, "");
+        let error = load(&importing, request(&["c.yml"], &[]), &[("c.yml", &file)]).err();
+        let advises = error.map(|error| error.contains("would become read-only"));
+        assert_eq!(advises, is_refused.then_some(true), "{mounts}");
+    }
 }
 
 #[test]

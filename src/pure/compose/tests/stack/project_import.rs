@@ -94,6 +94,26 @@ fn transfers(plan: &ProjectPlan) -> BTreeMap<&str, &str> {
 }
 
 #[test]
+fn nested_directories_are_copied_once() {
+    let mut stack = stack(
+        "services: {db: {image: db, volumes: [./pg:/data]}, web: {image: web, volumes: [./pg/a:/in]}}",
+    );
+    let volume = volume_at(&stack, "/data");
+    let project = project(vec![
+        container("db", 1, &[(Bind, "/srv/s/pg", "/data")]),
+        container("web", 1, &[(Bind, "/srv/s/pg/a", "/in")]),
+    ]);
+    let mut site = site(&project);
+    site.directories
+        .insert(volume.clone(), "/srv/s/pg".to_owned());
+    let plan = plan_project(&mut stack, &site).unwrap();
+    assert_eq!(
+        transfers(&plan),
+        BTreeMap::from([("/srv/s/pg", volume.as_str())])
+    );
+}
+
+#[test]
 fn a_project_hands_over_its_data_and_stops_dependents_first() {
     let mut stack = stack(SHOP);
     let plan = plan_project(&mut stack, &site(&shop())).unwrap();

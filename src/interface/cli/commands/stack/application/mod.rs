@@ -95,11 +95,12 @@ async fn deploy_project(
     if deployed.is_empty() && found.is_none() && context.scope.name().is_none() {
         import::check_no_project(context, &name).await?;
     }
-    let mut application = Application {
+    let application = Application {
         inspect: local_paths::inspect,
         deployed,
         environment,
         existing_volumes: volume_names(context).await,
+        is_import: found.is_some(),
         namespace: context.scope.name().unwrap_or(DEFAULT).to_owned(),
     };
     let mut directories = Vec::new();
@@ -107,8 +108,6 @@ async fn deploy_project(
         directories = source.load_with(&IgnoreWarnings, |request, files| {
             application.data_directories(request, files)
         })?;
-        let volumes = directories.iter().map(|it| it.volume.clone());
-        application.existing_volumes.extend(volumes);
     }
     let (mut stack, mut kept) = source.load_with(context, |request, files| {
         application.convert(request, files)
@@ -198,7 +197,6 @@ fn omit_unknown_settings(
     Ok(())
 }
 
-/// Without an answer, a data directory is refused as if it had no volume.
 async fn volume_names(context: &Context) -> BTreeSet<String> {
     let list = context.call(api::volumes::list()).await;
     let volumes = list.into_iter().flat_map(|list| list.volumes);
