@@ -274,6 +274,7 @@ fn private_files_reach_a_build_only_if_the_project_asks() {
 name: shop
 services:
   web: {build: ., env_file: web.env}
+  tls: {image: 'tls:1', profiles: [tools], volumes: ['./tls.key:/k:ro', './mounted.env:/.env:ro']}
   tool: {image: 'tool:1', profiles: [tools], env_file: 'static/${SWARMR_ENVIRONMENT:-live}.conf'}
 secrets: {key: {file: '${KEY_FILE:-key.txt}'}}
 ";
@@ -285,10 +286,11 @@ secrets: {key: {file: '${KEY_FILE:-key.txt}'}}
     project.write(".env.preview", "KEY_FILE=preview.pem");
     std::fs::create_dir(project.path(".git")).unwrap();
     let private = ".env .env.staging .git/config web.env web.env.staging key.txt key.txt.staging \
-                   other.list preview.pem static/live.conf static/staging.conf";
+                   other.list preview.pem mounted.env tls.key.staging static/live.conf static/staging.conf";
     for name in private.split(' ') {
         project.write(name, "MARKER=plum-4711");
     }
+    project.write("tls.key", "-----BEGIN PRIVATE KEY-----");
     let public = "Dockerfile app.py";
     let stack_deploy =
         "stack deploy -d --supersede --resolve-image never --build -c DIR/compose.yml plain";

@@ -14,6 +14,34 @@ fn shipped_files_follow_releases_and_environments() {
     hosts.explain(check(&hosts[0])).unwrap();
 }
 
+#[test]
+fn extended_a_forced_update_does_not_take_another_environments_build() {
+    let hosts = Hosts::with_engines(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
+    hosts.explain(check_forced_update(&hosts[0])).unwrap();
+}
+
+fn check_forced_update(host: &Host) -> Result<()> {
+    host.start_daemon(&[])?;
+    init(host)?;
+    let project = host.folder().join("shop");
+    fs::create_dir_all(&project)?;
+    let web = json!({
+        "build": ".", "image": "localhost/app", "stop_grace_period": "0s",
+        "deploy": {"update_config": {"monitor": "100ms"}},
+    });
+    let compose = json!({"services": {"web": web}}).to_string();
+    fs::write(project.join("compose.yaml"), compose)?;
+    let dockerfile = format!("FROM {IMAGE_WEB_1}\nCOPY page /page\n");
+    fs::write(project.join("Dockerfile"), dockerfile)?;
+    let run = |script: &str| host.sh(&format!("cd {}; {script}", project.display()));
+    run("echo released > page; swarmr deploy")?.ok()?;
+    run("echo untested > page; swarmr deploy -E staging")?.ok()?;
+    run("swarmr service update --force shop_web")?.ok()?;
+    let page = run("swarmr service exec shop_web cat /page")?.ok()?;
+    ensure!(page.trim() == "released", "{page}");
+    Ok(())
+}
+
 fn check(host: &Host) -> Result<()> {
     host.start_daemon(&[])?;
     init(host)?;

@@ -14,6 +14,8 @@ pub struct PrivateFiles {
     pub compose_files: BTreeSet<String>,
     /// Env files, the files of secrets, and SSH keys.
     pub secrets: BTreeSet<String>,
+    /// The sources of bind mounts, which may have keys.
+    pub mounted: BTreeSet<String>,
 }
 
 /// Finds the private files of all profiles, despite mistakes in the Compose files.
@@ -24,7 +26,11 @@ pub fn private_files(request: &Request, files: &Files) -> Outcome<PrivateFiles> 
         let (project, sources) = load::load_with_sources(&request, file_set, &Findings::default());
         let secrets = children(project.tree.get("secrets")).into_iter();
         let mut named = Vec::from_iter(secrets.filter_map(|secret| secret.get("file")));
+        let mut mounted = BTreeSet::new();
         for service in children(project.tree.get("services")) {
+            let mounts = children(service.get("volumes")).into_iter();
+            let sources = mounts.filter_map(|mount| mount.get("source")?.as_text());
+            mounted.extend(sources.filter(|it| it.starts_with('/')).map(str::to_owned));
             let env_files = children(service.get("env_file")).into_iter();
             named.extend(env_files.filter_map(|file| file.get("path")));
             named.extend(children(service.get("build").and_then(|it| it.get("ssh"))));
@@ -36,6 +42,7 @@ pub fn private_files(request: &Request, files: &Files) -> Outcome<PrivateFiles> 
         PrivateFiles {
             compose_files: sources.compose_files.into_iter().collect(),
             secrets: named.chain(sources.env_files).collect(),
+            mounted,
         }
     })
 }

@@ -65,6 +65,7 @@ pub fn plan_project(stack: &mut Stack, site: &ProjectSite<'_>) -> Result<Project
             containers.retain(|it| it.service == service && !it.is_one_off);
             containers.sort_by_key(|it| it.number);
             matched.extend(containers.iter().map(|it| it.id.clone()));
+            planner.check_replicas(spec, &containers);
             planner.adopt(spec, &key, &containers);
         }
         // The same path on another node is not the project's directory.
@@ -117,6 +118,21 @@ impl Planner<'_> {
                     ));
                 }
             }
+        }
+    }
+
+    /// `docker compose up --scale` leaves no trace in the files.
+    fn check_replicas(&mut self, spec: &ServiceSpec, containers: &[&ComposeContainer]) {
+        let running = containers.iter().filter(|it| it.is_running).count() as u64;
+        if let Some(first) = containers.first()
+            && !spec.is_global()
+            && running > spec.replicas().unwrap_or(1)
+        {
+            self.refusals.insert(format!(
+                "service {} runs {running} containers, which is more than these files ask for; set its \
+                 deploy.replicas to {running}, or stop the others",
+                first.service
+            ));
         }
     }
 

@@ -186,6 +186,7 @@ mod tests {
             secrets: ["secrets/key[1]", "deploy/*.env", "link", "."]
                 .map(path)
                 .into(),
+            ..PrivateFiles::default()
         };
         let dockerfile = Dockerfile::Inline(format!("FROM a\n{dockerfile}"));
         Archive::scan(root, &dockerfile, Some(&private)).unwrap()
@@ -207,6 +208,10 @@ mod tests {
         let project = project();
         let root = project.path();
         std::fs::write(root.join("target"), MARKER).unwrap();
+        std::fs::create_dir(root.join("alice")).unwrap();
+        for name in ["ca.pem", "cert.pem", "key.pem", "swarmr.env"] {
+            std::fs::write(root.join("alice").join(name), MARKER).unwrap();
+        }
         symlink("target", root.join("link")).unwrap();
         let mut bytes = Vec::new();
         Archive::write(&[scan(root, "", "COPY . .")], &mut bytes).unwrap();

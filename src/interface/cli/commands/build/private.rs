@@ -1,6 +1,6 @@
 //! The files that a deployment keeps out of its builds, because `COPY . .` would put them into an image.
 //!
-//! They are `.git`, `.env`, the files that the project declares, and the counterparts that other
+//! They are `.git`, `.env`, clients' credentials, the files that the project declares or mounts as keys, and the counterparts that other
 //! environments have of them, such as `.env.staging`. An exception in `.dockerignore` that names one sends
 //! it. A Compose file rarely has a credential, so it is also sent if the Dockerfile names it.
 
@@ -16,7 +16,10 @@ const PUBLIC_EXTENSIONS: [&str; 5] = ["dist", "example", "pub", "sample", "templ
 
 /// The private files of one build context.
 #[derive(Debug)]
-pub(super) struct PrivateRules(IgnoreRules);
+pub(super) struct PrivateRules {
+    rules: IgnoreRules,
+    root: PathBuf,
+}
 
 impl PrivateRules {
     /// `root` is the canonical path of the context. A `*` in `files` stands for the name of any environment.
@@ -45,15 +48,25 @@ impl PrivateRules {
         lines.extend(declared.iter().map(|file| format!("{file}.*")));
         lines.extend(PUBLIC_EXTENSIONS.map(|extension| format!("!**/*.{extension}")));
         lines.extend(declared);
-        IgnoreRules::parse(&lines.join("\n")).map(Self)
+        Ok(Self {
+            rules: IgnoreRules::parse(&lines.join("\n"))?,
+            root: root.to_owned(),
+        })
     }
 
     /// `path` is relative to the context.
     pub(super) fn covers(&self, path: &str, is_directory: bool) -> bool {
         // A directory named `.env` is usually a Python virtual environment.
         path.rsplit('/').next() == Some(".git")
-            || (!is_directory && self.0.check(path, &Verdict::default()).is_ignored)
+            || (is_directory && is_client_bundle(&self.root.join(path)))
+            || (!is_directory && self.rules.check(path, &Verdict::default()).is_ignored)
     }
+}
+
+/// Recognizes the credentials that `client create` writes to the working directory.
+fn is_client_bundle(directory: &Path) -> bool {
+    let mut files = ["key.pem", "cert.pem", "ca.pem"].into_iter();
+    files.all(|name| directory.join(name).is_file())
 }
 
 /// Returns whether a counterpart is a template such as `.env.example`, or a public key.

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use swarmr_compose::application::LocalPath;
 use swarmr_compose::{PrivateFiles, Request, private_files};
 
+use super::application::local_paths;
 use super::source::{IgnoreWarnings, Source};
 use crate::commands::build::private::is_public;
 use crate::commands::project::ENVIRONMENT_VARIABLE;
@@ -47,9 +49,35 @@ pub(super) fn find(source: &mut Source) -> Result<PrivateFiles, Failure> {
                 source.load_with(&IgnoreWarnings, |_, files| private_files(&other, files))?;
             all.compose_files.extend(found.compose_files);
             all.secrets.extend(found.secrets);
+            all.mounted.extend(found.mounted);
         }
     }
+    let project = &request.folder.path;
+    for source in all
+        .mounted
+        .iter()
+        .filter(|it| Path::new(it).starts_with(project))
+    {
+        all.secrets.extend(credentials_in(source, project));
+    }
     Ok(all)
+}
+
+/// Returns the private keys and env files at the source of a mount.
+fn credentials_in(source: &str, project: &str) -> Vec<String> {
+    let files = match local_paths::inspect(source, project) {
+        LocalPath::File(file) => vec![file],
+        LocalPath::Directory(files) => files,
+        LocalPath::Missing | LocalPath::Unfit { .. } => Vec::new(),
+    };
+    let mut found = Vec::new();
+    for file in files {
+        let path = format!("{source}{}", file.suffix);
+        if file.has_private_key() || Path::new(&path).extension().is_some_and(|it| it == "env") {
+            found.push(path);
+        }
+    }
+    found
 }
 
 fn stem(name: &str) -> &str {

@@ -52,6 +52,9 @@ pub(crate) async fn resolve_forced_update(
     });
     let unchanged: BTreeSet<String> = unchanged.map(|it| it.spec.image.clone()).collect();
     let main = spec.task_template.container_spec.image.clone();
+    let is_released = old
+        .stack()
+        .is_some_and(|stack| api.local_state().stack_history(stack).is_some());
     let mut warnings = Vec::new();
     let anonymous = HeaderMap::new();
     for pinned in unchanged {
@@ -61,7 +64,8 @@ pub(crate) async fn resolve_forced_update(
         } else {
             &anonymous
         };
-        let Some(resolved) = resolve_again(api, headers, &pinned, &mut warnings).await else {
+        let Some(resolved) = resolve_again(api, headers, &pinned, is_released, &mut warnings).await
+        else {
             continue;
         };
         if pinned == main {
@@ -79,6 +83,7 @@ async fn resolve_again(
     api: &Api,
     headers: &HeaderMap,
     pinned: &str,
+    is_released: bool,
     warnings: &mut Vec<String>,
 ) -> Option<ResolvedImage> {
     let digest = image::digest(pinned).filter(|_| image::has_tag(pinned))?;
@@ -109,6 +114,10 @@ async fn resolve_again(
         warnings.push(format!("keeping image {pinned}: {why}"));
         None
     };
+    // Another environment of the project builds under the same tag.
+    if is_released && digest_holders.iter().any(ImageHolder::is_built_by_swarmr) {
+        return keep_with_warning("only a deployment or --image replaces a stack's build");
+    }
     let resolution = match resolve(api, &repository, name, &tag_holders, Strictness::Lenient).await
     {
         Ok(resolution) => resolution,

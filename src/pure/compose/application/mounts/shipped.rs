@@ -114,7 +114,7 @@ impl Application {
             is_credential_name(name)
                 || name.split('.').any(|part| part == "env")
                 || suffixes.any(|suffix| inspect(&format!("{path}.{suffix}")) != LocalPath::Missing)
-                || matches!(inspect(path), LocalPath::File(file) if has_private_key(&file))
+                || matches!(inspect(path), LocalPath::File(file) if file.has_private_key())
         };
         if let Some(secrets) = production.get_mut("secrets").and_then(Node::as_map_mut) {
             secrets.retain(|secret| {
@@ -125,6 +125,8 @@ impl Application {
     }
 }
 
-fn has_private_key(file: &LocalFile) -> bool {
-    String::from_utf8_lossy(&file.content).contains("PRIVATE KEY-----")
+impl LocalFile {
+    pub fn has_private_key(&self) -> bool {
+        String::from_utf8_lossy(&self.content).contains("PRIVATE KEY-----")
+    }
 }

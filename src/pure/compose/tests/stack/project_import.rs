@@ -94,6 +94,14 @@ fn transfers(plan: &ProjectPlan) -> BTreeMap<&str, &str> {
 }
 
 #[test]
+fn a_service_does_not_lose_replicas() {
+    let project = project(vec![container("web", 1, &[]), container("web", 2, &[])]);
+    let mut stack = stack("services: {web: {image: web}}");
+    let refusals = plan_project(&mut stack, &site(&project)).unwrap_err();
+    assert!(refusals[0].contains("deploy.replicas to 2"), "{refusals:?}");
+}
+
+#[test]
 fn nested_directories_are_copied_once() {
     let mut stack = stack(
         "services: {db: {image: db, volumes: [./pg:/data]}, web: {image: web, volumes: [./pg/a:/in]}}",

@@ -14,7 +14,7 @@ const MAX_ENTRIES: usize = 200;
 const MAX_MIB: u64 = 8;
 const SKIPPED: [&str; 3] = [".git", ".DS_Store", "__pycache__"];
 
-pub(super) fn inspect(source: &str, project: &str) -> LocalPath {
+pub(in crate::commands::stack) fn inspect(source: &str, project: &str) -> LocalPath {
     if fs::metadata(source).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return LocalPath::Missing;
     }

@@ -2,7 +2,7 @@
 
 pub(crate) mod guards;
 pub(crate) mod import;
-mod local_paths;
+pub(super) mod local_paths;
 mod report;
 pub(super) mod takeover;
 
