@@ -25,6 +25,25 @@ struct InspectedImage {
     architecture: String,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ListedContainer {
+    id: String,
+    image: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct InspectedContainer {
+    config: ContainerConfig,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ContainerConfig {
+    image: String,
+}
+
 /// Gives the image its permanent name, and then `name` unless Docker Compose uses that. Compose would
 /// otherwise replace its containers with the build, which is not meant for them.
 pub(super) async fn name_image(
@@ -69,17 +88,16 @@ async fn is_used_by_compose(engine: &Engine, name: &str) -> Result<bool, ApiErro
         encode(&filters.to_string())
     );
     let listed = get(engine, &path).await?;
-    for container in listed.as_array().map_or(&[][..], Vec::as_slice) {
-        let mut used = container["Image"].as_str().unwrap_or_default().to_owned();
+    let listed: Vec<ListedContainer> = serde_json::from_value(listed).unwrap_or_default();
+    for container in listed {
+        let mut used = container.image;
         // The list has the ID in place of a tag that has moved since.
         if used.starts_with("sha256:") {
-            let id = container["Id"].as_str().unwrap_or_default();
+            let id = container.id;
             let inspected = get(engine, &format!("/containers/{id}/json")).await;
-            let inspected = inspected.unwrap_or_default();
-            used = inspected["Config"]["Image"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned();
+            let inspected: InspectedContainer =
+                serde_json::from_value(inspected.unwrap_or_default()).unwrap_or_default();
+            used = inspected.config.image;
         }
         if !used.contains('@') && image::familiar(&used) == image::familiar(name) {
             return Ok(true);

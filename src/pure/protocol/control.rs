@@ -124,7 +124,7 @@ pub enum ControlRequest {
     StateDigest { index: u64 },
     /// From the leader to a manager: its state differs from the majority's.
     Diverged,
-    /// From a manager to a node: tell or do what a release needs to keep the data of slots.
+    /// From a manager to a node: a query or an action with which a release keeps the data of slots.
     Slots(Box<SlotRequest>),
     /// From the leader to any node: report a fact that the verdict on a release depends on.
     InspectRelease(ReleaseQuery),

@@ -26,7 +26,7 @@ pub struct ImagePull {
 }
 
 /// Makes the data of the volume `from` that of the volume `to`, which is created if necessary. A running
-/// container goes on using it, and `from` is empty afterwards. Repeating it has no effect.
+/// container keeps using it, and `from` is empty afterwards. Repeating it has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adoption {
     pub from: String,
@@ -39,7 +39,7 @@ pub struct Adoption {
 pub enum SlotResponse {
     ImageVolumes(Vec<String>),
     NoImage,
-    /// The pull goes on, and a repeated request joins it.
+    /// The pull continues, and a repeated request joins it.
     Pulling,
     PullFailed(String),
     /// `None` if the container does not exist.

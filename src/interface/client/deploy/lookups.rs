@@ -97,7 +97,7 @@ impl Answers {
         failed.collect()
     }
 
-    /// Fails with all fatal errors. `remedy` says how to go on without the registry.
+    /// Fails with all fatal errors. `remedy` explains how to proceed without the registry.
     pub(super) fn check(&self, remedy: &'static str) -> Result<(), DeployError> {
         let fatal = self.unresolved().into_iter().filter(|(_, it)| it.is_fatal);
         let reasons: Vec<String> = fatal.map(|(_, it)| it.reason.clone()).collect();

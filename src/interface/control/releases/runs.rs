@@ -197,7 +197,7 @@ impl Planner<'_> {
         self.preview.notes.push(note);
     }
 
-    /// Says what the release waits for, with one line for all servers that have the same condition.
+    /// Describes what the release waits for, with one line for all servers that have the same condition.
     pub(super) fn note_readiness(&mut self, servers: &[&ServiceSpec]) {
         let mut by_condition = BTreeMap::<String, Vec<&str>>::new();
         for spec in servers.iter().filter(|spec| spec.readiness().is_some()) {
@@ -266,7 +266,7 @@ pub(super) const fn force_update(spec: &mut ServiceSpec) {
     spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
 }
 
-/// Returns whether a failure has paused a server's update, which can go on where it was.
+/// Returns whether a failure has paused a server's update, which can be resumed.
 pub(super) fn can_resume(service: &Service) -> bool {
     let rollout = service.rollout.as_ref();
     rollout.is_some_and(|it| it.state.is_paused()) && !can_complete(&service.spec)

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const LOOKUP_DEADLINE: Duration = Duration::from_secs(2);
 const MAX_NAME_BYTES: usize = 64;
 
-/// Returns `ACCOUNT`, or `USER as ACCOUNT`. Returns `None` for root, if nothing tells who that is.
+/// Returns `ACCOUNT`, or `USER as ACCOUNT`. Returns `None` for root, if the person is unknown.
 pub(super) async fn behind(peer: UCred) -> Option<Arc<str>> {
     // The ID is 0, which has no directory, if the process is outside the daemon's namespace.
     let process = format!("/proc/{}", peer.pid().unwrap_or(0));
@@ -30,7 +30,7 @@ pub(super) async fn behind(peer: UCred) -> Option<Arc<str>> {
     }
     let login = fs::read_to_string(format!("{process}/loginuid")).unwrap_or_default();
     let uids = [login.trim().parse::<u32>().unwrap_or(0), peer.uid()];
-    // The login UID of a process that nobody has logged in for is -1.
+    // The login UID of a process outside any login session is -1.
     let account = match uids.into_iter().find(|uid| !matches!(*uid, 0 | u32::MAX)) {
         Some(uid) => account_name(uid).await,
         None => None,

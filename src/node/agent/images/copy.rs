@@ -39,7 +39,8 @@ impl ImageCopier {
         from: Vec<NodeId>,
         is_required: bool,
     ) -> Result<(), CopyError> {
-        let (copier, image) = (self.clone(), reference.to_owned());
+        let copier = self.clone();
+        let image = reference.to_owned();
         let copying = Box::pin(async move { copier.receive(&image, from, is_required).await });
         self.copies.run(reference, copying).await
     }

@@ -1,4 +1,4 @@
-//! Transfers of images that go on after the request for them has ended.
+//! Transfers of images that continue after the request for them has ended.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

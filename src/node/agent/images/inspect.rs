@@ -1,4 +1,4 @@
-//! Tells a release which volumes an image declares, before any task has it.
+//! Reports the volumes that an image declares, which a release needs before any task has the image.
 
 use std::sync::Arc;
 use std::time::Duration;

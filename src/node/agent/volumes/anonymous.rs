@@ -132,7 +132,8 @@ impl VolumeKeeper for Volumes {
                 continue;
             }
             let root = volume.mountpoint.clone();
-            let (created_at, started_at) = (setup.created_at, setup.started_at);
+            let created_at = setup.created_at;
+            let started_at = setup.started_at;
             if run_blocking(move || is_written(&root, created_at, started_at)).await? {
                 let name = trash_name(owner, path).unwrap_or_else(|| name.clone());
                 self.set_aside(volume, name, &owner.stack).await?;

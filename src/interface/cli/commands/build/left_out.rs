@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dockerfile_that_uses_a_private_file_is_told_the_line_to_add() {
+    fn a_dockerfile_that_uses_a_private_file_is_refused_with_the_line_to_add() {
         let project = project();
         for (dockerfile, expected) in [
             ("COPY . .\nRUN node -p process.env", ""),

@@ -1,6 +1,6 @@
 //! Plans how the anonymous volumes of running containers become the named volumes at their paths.
 //!
-//! The nodes do that before the release is committed. If it is not, the containers go on writing to the named
+//! The nodes do that before the release is committed. If it is not, the containers keep writing to the named
 //! volumes, and their anonymous ones are empty. The next plan then has nothing left to adopt.
 
 use swarmr_protocol::slot::Adoption;

@@ -1,7 +1,7 @@
 //! Gives each slot a volume for what the engine would keep in an anonymous one, and a host name.
 //!
 //! - It applies to the releases that ask for it, and to every later one of that stack.
-//! - What a service has got stays, whoever deploys it or rolls it back.
+//! - A service keeps its volumes and host names through the deployments and rollbacks of every client.
 //! - A service whose tasks would stay gets them only from a deployment, and only if it has data at stake.
 //! - Running containers hand over their data and their host names. If they cannot, their replacement is refused.
 //!

@@ -1,4 +1,4 @@
-//! Redacts what an engine tells a viewer about containers, commands, images and volumes.
+//! Redacts an engine's descriptions of containers, commands, images and volumes for viewers.
 //!
 //! Every description that an engine returns passes through here, whatever its endpoint. Fields are
 //! recognized by their keys, at any depth. [`swarmr_spec::redact`] has the same rules for specs.

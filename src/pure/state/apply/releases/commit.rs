@@ -49,7 +49,7 @@ impl State {
                     .is_some_and(|it| it.progress.index == began)
                 {
                     self.finish_release(index, at, &stack, verdict);
-                    // Nodes are told which tasks belong to a running release.
+                    // Assignments specify which tasks belong to a running release.
                     self.touched.mark_all_assignments(index);
                 }
                 return Ok(Reply::Done);
