@@ -7,6 +7,7 @@ use swarmr_client::api;
 use swarmr_client::deploy::{ListedFile, stack_services};
 use swarmr_compose::StackFile;
 use swarmr_compose::references::files_of;
+use swarmr_spec::namespace::has_prefix;
 
 use super::project::ProjectArgs;
 use super::stack::source::SourceFlags;
@@ -195,8 +196,15 @@ pub(super) async fn volume(
     };
     let own = in_stack(&stack, name);
     let is_own = has_environment(args)
-        || (!has_data(context, &literal, from).await? && has_data(context, &own, from).await?);
+        || ((is_foreign(context, &literal).await || !has_data(context, &literal, from).await?)
+            && has_data(context, &own, from).await?);
     checked(context, args, name, if is_own { own } else { literal }).await
+}
+
+/// Returns whether a name is outside the namespaces that the client is limited to.
+async fn is_foreign(context: &Context, name: &str) -> bool {
+    let namespaces = context.own_namespaces().await;
+    namespaces.is_some_and(|all| !all.iter().any(|it| has_prefix(it, name)))
 }
 
 async fn has_data(context: &Context, volume: &str, from: Option<&str>) -> Result<bool, Failure> {

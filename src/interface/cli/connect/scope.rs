@@ -195,7 +195,22 @@ impl Selected {
     }
 }
 
+/// Returns the names of the namespaces that a caller sees, unless `default` is among them.
+fn names_without_default(visible: Vec<Namespace>) -> Option<Vec<String>> {
+    let names: Vec<String> = visible.into_iter().map(|it| it.spec.name).collect();
+    names.iter().all(|it| it != DEFAULT).then_some(names)
+}
+
 impl Context {
+    /// Returns the namespaces of a client that has selected none and may not use `default`. Looking for
+    /// something outside them would leave a refusal in the audit log.
+    pub(crate) async fn own_namespaces(&self) -> Option<Vec<String>> {
+        if self.scope.name().is_some() || !self.client.uses_certificate() {
+            return None;
+        }
+        names_without_default(self.call(api::namespaces::list()).await.ok()?)
+    }
+
     /// Turns a name or an ID into what identifies the same object to the API. `kind` is the segment of
     /// the API's path. The result never identifies an object of another namespace, except for a
     /// common network.
@@ -298,6 +313,16 @@ mod tests {
         assert_eq!(team.short_network("team_back"), "back");
         assert_eq!(team.short_network("team_edge"), "team_edge");
         assert_eq!(team.short_network("team_host"), "team_host");
+    }
+
+    #[test]
+    fn a_client_that_does_not_see_default_is_limited() {
+        let names = |first: &str| {
+            let all = serde_json::json!([{"Spec": {"Name": first}}, {"Spec": {"Name": "team"}}]);
+            names_without_default(serde_json::from_value(all).unwrap())
+        };
+        assert_eq!(names("shop").unwrap(), ["shop", "team"]);
+        assert!(names("default").is_none());
     }
 
     #[test]

@@ -98,6 +98,9 @@ pub(crate) async fn run(
 /// Refuses to create a stack beside the Compose project of its name. A caller who may not look for one
 /// still cannot start a task on its data.
 pub(super) async fn check_no_project(context: &Context, stack: &str) -> Result<(), Failure> {
+    if context.own_namespaces().await.is_some() {
+        return Ok(());
+    }
     let nodes = match context
         .client
         .call(api::stacks::compose_project(stack))
