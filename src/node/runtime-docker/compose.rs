@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use bollard::errors::Error;
 use bollard::models::{
     ContainerInspectResponse, ContainerUpdateBody, MountPoint, PortMap, RestartPolicy,
     RestartPolicyNameEnum,
@@ -46,7 +47,12 @@ pub(crate) async fn project(client: &Client, name: &str) -> Result<ComposeProjec
         let options = None::<InspectContainerOptions>;
         let found = client.bollard.inspect_container(&id, options).await;
         match found.map_err(|error| runtime_error(Call::Container, error)) {
-            Ok(found) => project.containers.push(container(found)),
+            Ok(found) => {
+                let tag = found.config.as_ref().and_then(|it| it.image.clone());
+                let mut described = container(found);
+                described.moved_tag = moved_tag(client, tag, &described.image).await;
+                project.containers.push(described);
+            }
             Err(RuntimeError::NoSuchContainer(_)) => {}
             Err(error) => return Err(error),
         }
@@ -63,6 +69,18 @@ pub(crate) async fn project(client: &Client, name: &str) -> Result<ComposeProjec
         }
     }
     Ok(project)
+}
+
+/// Returns `tag` if it no longer names the image `id`. Another error must not keep a project from being
+/// restored, which lists it too.
+async fn moved_tag(client: &Client, tag: Option<String>, id: &str) -> Option<String> {
+    let tag = tag?;
+    let has_moved = match client.bollard.inspect_image(&tag).await {
+        Ok(image) => image.id.is_some_and(|it| it != id),
+        Err(Error::DockerResponseServerError { status_code, .. }) => status_code == 404,
+        Err(_) => false,
+    };
+    has_moved.then_some(tag)
 }
 
 async fn image_has_label(client: &Client, image: Option<&str>) -> bool {
@@ -128,6 +146,8 @@ fn container(found: ContainerInspectResponse) -> ComposeContainer {
         files: list("project.config_files"),
         depends_on: depends_on.collect(),
         image: found.image.unwrap_or_default(),
+        moved_tag: None,
+        variables: config.env.unwrap_or_default(),
         hostname: config.hostname.unwrap_or_default(),
         restart: restart.map(|it| it.to_string()).unwrap_or_default(),
         max_restarts: policy.maximum_retry_count.unwrap_or_default(),
@@ -176,7 +196,7 @@ mod tests {
     fn a_container_is_read_from_the_labels_of_compose() {
         let found = json!({
             "Id": "4af", "Name": "/shop-web-2", "State": {"Running": true},
-            "Config": {"Labels": {
+            "Config": {"Env": ["MODE=prod"], "Labels": {
                 "com.docker.compose.service": "web",
                 "com.docker.compose.container-number": "2",
                 "com.docker.compose.oneoff": "False",
@@ -192,6 +212,7 @@ mod tests {
         assert_eq!((read.service.as_str(), read.number), ("web", 2));
         assert!(read.is_running && !read.is_one_off && read.restart.is_empty());
         assert!(read.depends_on["db"] && !read.depends_on["cache"]);
+        assert_eq!(read.variables, ["MODE=prod"]);
         assert_eq!(read.ports, ["0.0.0.0:8080"]);
         assert_eq!(read.mounts[0].kind, ComposeMountKind::Bind);
     }

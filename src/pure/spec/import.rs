@@ -48,6 +48,12 @@ pub struct ComposeContainer {
     pub depends_on: BTreeMap<String, bool>,
     /// The image's ID.
     pub image: String,
+    /// The name by which it was created from that image, if the node now has another image or none under it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_tag: Option<String>,
+    /// Its environment, as `NAME=VALUE`. Only admins get it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub variables: Vec<String>,
     pub hostname: String,
     /// The name of the restart policy. Empty if it has none.
     pub restart: String,

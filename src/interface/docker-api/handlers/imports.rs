@@ -47,10 +47,15 @@ pub(crate) async fn survey(api: &Api, req: &BufferedRequest, stack: &str) -> Han
 
 async fn inspect(api: &Api, node: Arc<Node>, stack: &str, directory: &str) -> ProjectOnNode {
     let step = ImportStep::Inspect(directory.to_owned());
-    let (project, error) = match send(api, &node, stack, step, None).await {
+    let (mut project, error) = match send(api, &node, stack, step, None).await {
         Ok(project) => (project, None),
         Err(error) => (ComposeProject::default(), Some(error.body.message)),
     };
+    if api.caller.role() != ClientRole::Admin {
+        for container in &mut project.containers {
+            container.variables.clear();
+        }
+    }
     ProjectOnNode {
         node_id: node.id,
         node: name(&node).to_owned(),

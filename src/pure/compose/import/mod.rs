@@ -6,6 +6,7 @@
 //! the plan.
 
 mod data;
+mod drift;
 mod files;
 mod moving;
 mod networks;

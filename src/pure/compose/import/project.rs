@@ -18,6 +18,7 @@ use swarmr_spec::shell::quote;
 use swarmr_spec::slot::ContainerPath;
 use swarmr_spec::{NodeId, ServiceSpec, image};
 
+use super::drift;
 use crate::{Stack, StackPullPolicy};
 
 /// A project, and what the cluster has that concerns it.
@@ -54,6 +55,8 @@ pub fn plan_project(stack: &mut Stack, site: &ProjectSite<'_>) -> Result<Project
         refusals: BTreeSet::new(),
     };
     planner.check_subnets(stack);
+    let builds = stack.builds.iter();
+    let built: BTreeSet<String> = builds.map(|it| image::familiar(&it.image)).collect();
     let mut matched = BTreeSet::new();
     for spec in &mut stack.services {
         let own = spec.name.strip_prefix(&format!("{}_", stack.name));
@@ -66,6 +69,7 @@ pub fn plan_project(stack: &mut Stack, site: &ProjectSite<'_>) -> Result<Project
             containers.sort_by_key(|it| it.number);
             matched.extend(containers.iter().map(|it| it.id.clone()));
             planner.check_replicas(spec, &containers);
+            planner.check_drift(spec, &key, &built, &containers);
             planner.adopt(spec, &key, &containers);
         }
         // The same path on another node is not the project's directory.
@@ -86,7 +90,7 @@ pub fn plan_project(stack: &mut Stack, site: &ProjectSite<'_>) -> Result<Project
         planner.add_remaining_volumes(spec);
     }
     planner.check_volumes();
-    keep_images(stack);
+    keep_images(stack, &built);
     planner.finish(stack)
 }
 
@@ -133,6 +137,23 @@ impl Planner<'_> {
                  deploy.replicas to {running}, or stop the others",
                 first.service
             ));
+        }
+    }
+
+    fn check_drift(
+        &mut self,
+        spec: &ServiceSpec,
+        key: &str,
+        built: &BTreeSet<String>,
+        containers: &[&ComposeContainer],
+    ) {
+        let Some((_, new)) = spec.lasting_containers().find(|it| it.0 == key) else {
+            return;
+        };
+        for old in containers {
+            let variables = drift::check_variables(&new.spec.env, old);
+            let tag = drift::check_image(&new.spec.image, built, old);
+            self.refusals.extend(variables.into_iter().chain(tag));
         }
     }
 
@@ -391,12 +412,11 @@ fn binds(spec: &ServiceSpec, mount: &Mount) -> bool {
 }
 
 /// A tag such as `postgres:latest` may have moved to a version that cannot read the data.
-fn keep_images(stack: &mut Stack) {
+fn keep_images(stack: &mut Stack, built: &BTreeSet<String>) {
     let images = stack.services.iter().flat_map(ServiceSpec::images);
     let names: BTreeSet<String> = images.map(image::familiar).collect();
     for name in names {
-        let mut builds = stack.builds.iter();
-        if !builds.any(|build| image::familiar(&build.image) == name) {
+        if !built.contains(&name) {
             let policy = stack.pull_policies.entry(name);
             policy.or_insert(StackPullPolicy::Missing);
         }

@@ -269,7 +269,11 @@ impl Volumes {
 
     /// Makes the checks that need the node. The project is still untouched if one fails.
     async fn begin_import(&self, project: &str, order: ImportOrder) -> Result<()> {
-        let present = self.survey(project, String::new()).await?.containers;
+        let mut present = self.survey(project, String::new()).await?.containers;
+        // The record is written to disk, and needs no values.
+        for container in &mut present {
+            container.variables.clear();
+        }
         let planned: BTreeSet<&String> = order.stages.iter().flatten().collect();
         let ids: BTreeSet<&String> = present.iter().map(|it| &it.id).collect();
         ensure!(

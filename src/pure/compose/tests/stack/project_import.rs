@@ -102,6 +102,47 @@ fn a_service_does_not_lose_replicas() {
 }
 
 #[test]
+fn a_running_service_keeps_the_values_of_its_variables() {
+    let file = "
+services:
+  web:
+    image: web
+    environment: ['MODE=${MODE:-dev}', 'FORMAT={{ level }}', 'SLOT={{.Task.Slot}}', NEW=1]
+";
+    let plan = |mode: &str, is_running: bool| {
+        let mut web = container("web", 1, &[]);
+        let others = [
+            "FORMAT={{ level }}",
+            "SLOT={{.Task.Slot}}",
+            "BARE",
+            "PATH=/bin",
+        ];
+        web.variables = Vec::from(others.map(str::to_owned));
+        web.variables.push(format!("MODE={mode}"));
+        web.is_running = is_running;
+        plan_project(&mut stack(file), &site(&project(vec![web])))
+    };
+    plan("dev", true).unwrap();
+    plan("prod", false).unwrap();
+    let refusal = plan("prod", true).unwrap_err().join("\n");
+    assert!(refusal.contains("give it: MODE;"), "{refusal}");
+    assert!(!refusal.contains("prod") && !refusal.contains("dev"));
+}
+
+#[test]
+fn a_service_does_not_follow_a_tag_that_has_moved() {
+    let mut db = container("db", 1, &[]);
+    db.image = "4af".to_owned();
+    db.moved_tag = Some("docker.io/library/db".to_owned());
+    let project = project(vec![db]);
+    let mut same = stack("services: {db: {image: db}}");
+    let refusals = plan_project(&mut same, &site(&project)).unwrap_err();
+    assert!(refusals[0].contains("docker tag 4af "), "{refusals:?}");
+    let mut other = stack("services: {db: {image: 'db:2'}}");
+    plan_project(&mut other, &site(&project)).unwrap();
+}
+
+#[test]
 fn nested_directories_are_copied_once() {
     let mut stack = stack(
         "services: {db: {image: db, volumes: [./pg:/data]}, web: {image: web, volumes: [./pg/a:/in]}}",
