@@ -147,6 +147,22 @@ fn a_worker_that_is_never_restarted_can_be_a_server() -> Result<()> {
 }
 
 #[test]
+fn the_defaults_of_a_project_repeat_no_seeder_of_an_existing_stack() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let seed = json!({"image": "once:1", "restart": "on-failure", "volumes": ["rows:/rows"]});
+    let file = json!({"name": "shop", "services": {"seed": seed}, "volumes": {"rows": {}}});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    for command in ["stack deploy -c compose.yaml shop", "deploy"] {
+        let line = format!("{command} --resolve-image never");
+        in_project(node, folder.path(), &line)?.ok()?;
+    }
+    assert_eq!(task_count(node, "seed"), 1);
+    Ok(())
+}
+
+#[test]
 fn a_rotation_runs_no_job() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

@@ -115,8 +115,10 @@ impl Planner<'_> {
                     .problems
                     .extend(change.losses(&addition.volumes, is_job));
             }
-            // A job must not run again, and a server that has no data need not restart.
-            let is_due = is_replaced || (!is_rollback && !is_job && has_data(&addition.spec));
+            // What has finished must not run again, and a server that has no data need not restart.
+            let has_completed = (self.stored(spec)).is_some_and(|it| self.state.has_completed(it));
+            let is_due = is_replaced
+                || (!is_rollback && !is_job && !has_completed && has_data(&addition.spec));
             specs[index] = if is_due && addition.problems.is_empty() {
                 self.note_volumes(&addition);
                 binds |= !is_job && !addition.volumes.is_empty();

@@ -20,6 +20,9 @@ use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::connect::connect as connect_locally;
 
+/// A parameter of the engine's own endpoint, which is passed on as it is.
+const ARCHIVE_PATH: &str = "path";
+
 /// Sends a request to the engine of `node`, and records it if it enters a container.
 pub(super) async fn send(
     api: &Api,
@@ -59,7 +62,7 @@ impl Access {
     fn new(kind: AccessKind, container: &str, query: Option<&str>) -> Self {
         let query = Query::parse(query);
         let detail = match kind {
-            AccessKind::CopyFrom | AccessKind::CopyTo => query.get("path"),
+            AccessKind::CopyFrom | AccessKind::CopyTo => query.get(ARCHIVE_PATH),
             AccessKind::PortForward => query.get("port"),
             AccessKind::Exec | AccessKind::Attach | AccessKind::Export => None,
         };

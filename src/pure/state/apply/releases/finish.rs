@@ -12,6 +12,7 @@ use crate::State;
 use crate::apply::replay::level5;
 use crate::command::{Op, ReleaseVerdict};
 use crate::objects::job::completed_by_run;
+use crate::objects::migration::can_complete;
 use crate::objects::rejected::Rejected;
 use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::objects::release_progress::{
@@ -134,9 +135,10 @@ impl State {
             let Some(history) = self.releases.get_mut(&stack).map(Arc::make_mut) else {
                 continue;
             };
-            if let Some(release) = history.releases.iter_mut().rfind(|it| it.has_succeeded()) {
+            for release in history.releases.iter_mut().filter(|it| it.has_succeeded()) {
                 for service in &mut Arc::make_mut(release).services {
-                    service.has_completed |= completed.contains(&service.id);
+                    service.has_completed |=
+                        completed.contains(&service.id) && can_complete(&service.spec);
                 }
             }
             // Older managers have dropped the baseline, and all states must be equal from now on.
