@@ -32,10 +32,17 @@ fn a_server_without_restart_stays_finished() -> Result<()> {
     let node = &local[0];
     let folder = tempfile::tempdir()?;
     for web in ["web:1", "web:2"] {
-        let services = json!({"base": {"image": "once:1"}, "web": {"image": web}});
+        let name = web.replace(':', "");
+        let services = json!({
+            "base": {"image": "once:1"}, "web": {"image": web},
+            name: {"image": web, "depends_on": ["base"]},
+        });
         deploy_services(node, folder.path(), services)?.ok()?;
     }
-    in_project(node, folder.path(), "rollback")?.ok()?;
+    let plain = "stack deploy --resolve-image never -c compose.yaml shop";
+    for command in [plain, "rollback --to 1"] {
+        in_project(node, folder.path(), command)?.ok()?;
+    }
     assert_eq!(task_count(node, "base"), 1);
     assert!(!run(node, "status").contains("shop_base"));
     Ok(())
@@ -98,6 +105,48 @@ fn a_changed_dependency_repeats_only_the_services_that_follow_it() -> Result<()>
     }
     let counts = ["pool", "cache", "migrate", "seed", "web"].map(|it| task_count(node, it));
     assert_eq!(counts, [1, 2, 2, 1, 1]);
+
+    let path = folder.path().join("compose.yaml");
+    fs::write(
+        &path,
+        fs::read_to_string(&path)?.replace("pool:1", "pool:2"),
+    )?;
+    in_project(
+        node,
+        folder.path(),
+        "deploy --resolve-image never pool migrate",
+    )?
+    .ok()?;
+    assert_eq!(task_count(node, "migrate"), 3);
+    Ok(())
+}
+
+#[test]
+fn a_job_that_has_failed_its_retry_does_not_count_as_done() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let seed = |image: &str| json!({"seed": {"image": image, "restart": "no"}});
+    deploy_services(node, folder.path(), seed("once:1"))?.ok()?;
+    let broken = "service update -d --image broken:2 --update-failure-action continue shop_seed";
+    run(node, broken);
+    eventually(
+        "the update has ended with a failed task",
+        WAIT_LIMIT,
+        || {
+            let states = run(node, "service ps --format {{.CurrentState}} shop_seed");
+            let update = run(node, "service inspect -f {{.UpdateStatus.State}} shop_seed");
+            ensure!(
+                states.starts_with("Failed") && update == "completed",
+                "{states} {update}"
+            );
+            Ok(())
+        },
+    )?;
+    for _ in 0..2 {
+        let output = deploy_services(node, folder.path(), seed("broken:2"))?;
+        assert!(!output.succeeded(), "{output}");
+    }
     Ok(())
 }
 

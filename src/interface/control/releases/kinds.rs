@@ -13,6 +13,7 @@ const ASSET_NAMES: [&str; 6] = ["assets", "dist", "html", "public", "static", "s
 impl Planner<'_> {
     pub(super) fn declare_kinds(&mut self, specs: &mut [ServiceSpec]) {
         for index in 0..specs.len() {
+            self.keep_finished(&mut specs[index]);
             let spec = &specs[index];
             if defaults_to_job(spec) && !is_awaited(spec, specs.iter()) && !self.stays_server(spec)
             {
@@ -25,6 +26,18 @@ impl Planner<'_> {
             {
                 specs[index].swarmr.get_or_insert_default().on_rollback = Some(OnRollback::Run);
             }
+        }
+    }
+
+    /// Only `swarmr deploy` writes out its default policy. Without it, a finished seeder would run for ever.
+    fn keep_finished(&self, spec: &mut ServiceSpec) {
+        let policy = &mut spec.task_template.restart_policy;
+        if policy.is_none()
+            && let Some(stored) = self.state.service_named(&spec.name)
+            && !self.state.is_job(stored)
+            && self.state.is_done(stored)
+        {
+            policy.clone_from(&stored.spec.task_template.restart_policy);
         }
     }
 

@@ -15,7 +15,7 @@ use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::judge::convergence::{Convergence, Phase};
-use swarmr_state::objects::migration::{can_complete, runs_once};
+use swarmr_state::objects::migration::{can_complete, is_awaited, runs_once};
 use swarmr_state::objects::release::Release;
 use swarmr_state::objects::release_progress::Baseline;
 use swarmr_state::{Op, Service};
@@ -71,8 +71,9 @@ impl Planner<'_> {
         // Those that this deployment leaves alone may await it too.
         let untouched = stored.into_iter().flat_map(|it| self.state.dependents(it));
         let untouched = untouched.filter(|it| self.disabled.contains(&it.name));
-        let is_awaited = changes.awaited.contains(spec.name.as_str());
-        let is_job = (is_awaited && can_complete(spec)) || runs_once(spec, untouched);
+        let is_awaited =
+            changes.awaited.contains(spec.name.as_str()) || is_awaited(spec, untouched);
+        let is_job = (is_awaited && can_complete(spec)) || runs_once(spec, std::iter::empty());
         let reruns = is_job && is_awaited && self.target.is_none();
         let followed = spec.depends_on().iter().find(|it| {
             let name = it.service.as_str();
@@ -127,20 +128,13 @@ impl Planner<'_> {
         );
         let has_stopped =
             || final_tasks(service, self.state).next().is_some() && self.state.must_run(service);
-        // Only an optional job can have failed in a release that succeeded.
-        let is_due = || {
-            let released = self.state.last_released(service);
-            service.is_skipped()
-                && self.state.is_optional(service)
-                && released.is_some_and(|it| !it.has_completed)
-        };
         let reason = match &run.follows {
             _ if !self.retries => return None,
             _ if run.is_skipped => has_failed.then_some("its failure is cleared")?,
             _ if service.is_skipped() && self.options.run_migrations => {
                 "it was skipped, so it runs now"
             }
-            _ if is_due() || (has_failed && service.job.is_some()) => {
+            _ if self.hides_failure(service, run) || (has_failed && service.job.is_some()) => {
                 "its last run failed, so it runs again"
             }
             _ if has_failed && can_resume(service) => "its update has failed, so it is tried again",
@@ -152,6 +146,33 @@ impl Planner<'_> {
             _ => return None,
         };
         Some(reason.to_owned())
+    }
+
+    /// Returns whether a rollback has skipped a job whose last run with this very spec had failed.
+    fn hides_failure(&self, service: &Service, run: &Run) -> bool {
+        if !run.is_job || !service.is_skipped() {
+            return false;
+        }
+        // Only an optional job can have failed in a release that succeeded.
+        let released = self.state.last_released(service);
+        if self.state.is_optional(service) && released.is_some_and(|it| !it.has_completed) {
+            return true;
+        }
+        let history = self.state.stack_history(self.stack).into_iter();
+        let releases = history.flat_map(|it| it.releases.iter().rev());
+        releases
+            .take_while(|it| !it.has_succeeded())
+            .filter(|it| {
+                it.failure
+                    .as_ref()
+                    .is_some_and(|it| it.service == service.name())
+            })
+            .filter_map(|it| it.service(service.name()))
+            .any(|failed| {
+                let mut tried = ServiceSpec::clone(&failed.spec);
+                tried.task_template.force_update = service.spec.task_template.force_update;
+                !service.is_redeployed_by(&tried)
+            })
     }
 
     /// Gives a service whose spec stays new tasks if it needs them. Returns whether it did.

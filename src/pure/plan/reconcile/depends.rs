@@ -285,8 +285,8 @@ fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) ->
     if is_updating {
         return unmet(DependencyState::Updating);
     }
-    // A set-up service with a health check may be healthy only until it exits.
-    if dependency.condition == Condition::Healthy && state.has_done_its_work(service) {
+    // A set-up service is started, or healthy, only until it exits.
+    if dependency.condition != Condition::Completed && state.has_done_its_work(service) {
         return None;
     }
     match progress(state, service, dependency.condition) {

@@ -23,14 +23,19 @@ impl State {
     }
 
     /// Returns whether an automatic rollback gives a service the spec `earlier` without running it. That
-    /// holds for a job, and for a server that had completed when the last release succeeded.
+    /// holds for a job, and for a server that had completed when the last release succeeded and has not
+    /// been started since.
     pub fn is_skipped_by_rollback(&self, earlier: &ServiceSpec) -> bool {
         let current = self.service_named(&earlier.name).map(|it| &**it);
         let history = earlier.stack().and_then(|stack| self.stack_history(stack));
         let last = history.and_then(|it| it.last_success()?.service(&earlier.name));
         let dependents = current.into_iter().flat_map(|it| self.dependents(it));
+        let active = earlier.stack().and_then(|stack| self.active_release(stack));
+        let was_running = (active.zip(current))
+            .is_some_and(|(active, it)| active.progress.baseline.running.contains(&it.id));
         let setting = |service: &Service| service.spec.on_rollback();
-        (runs_once(earlier, dependents) || last.is_some_and(|it| it.has_completed))
+        (runs_once(earlier, dependents)
+            || (last.is_some_and(|it| it.has_completed) && !was_running))
             && earlier.on_rollback().or_else(|| setting(current?)) != Some(OnRollback::Run)
     }
 

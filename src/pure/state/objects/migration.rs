@@ -125,7 +125,8 @@ impl State {
 
     /// Returns whether a service of a release has done its work, so that only a deployment runs it again.
     pub fn is_done(&self, service: &Service) -> bool {
-        self.last_released(service).is_some()
+        let stack = service.spec.stack();
+        stack.is_some_and(|it| self.stack_history(it).is_some())
             && service.spec.schedule().is_none()
             && self.has_completed(service)
             && !self.must_run(service)

@@ -181,3 +181,15 @@ fn an_automatic_rollback_repeats_nothing_that_had_completed() {
         assert_eq!(has_run, runs_again, "{words}, {before:?}");
     }
 }
+
+#[test]
+fn an_automatic_rollback_restores_a_server_that_was_started_since_it_finished() {
+    let mut world = World::new(1);
+    release(&mut world, "on-failure", Exits(1), false);
+    world.change_service(ID, ServiceChange::Spec(spec("on-failure", "repaired:1")));
+    world.advance(Nanos::from_secs(100), |_| {});
+    let (outcome, _) = release(&mut world, "on-failure", Crashes(2), true);
+    assert!(matches!(outcome, Failed(_)), "{outcome:?}");
+    world.advance(Nanos::from_secs(60), |_| {});
+    assert!(world.state.tasks_of(ID).any(|task| task.is_serving()));
+}

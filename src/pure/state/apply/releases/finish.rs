@@ -127,9 +127,11 @@ impl State {
     /// Prepares the releases of earlier levels for [`crate::Feature::ServiceKinds`]. They have not waited for
     /// every service that exits, which must not count as a server that has stopped.
     pub(in crate::apply) fn migrate_releases(&mut self) {
-        let completed = self
-            .services()
-            .filter(|it| it.spec.schedule().is_none() && self.has_completed(it));
+        let completed = self.services().filter(|it| {
+            it.spec.schedule().is_none()
+                && self.has_completed(it)
+                && (self.is_job(it) || !it.spec.has_clients())
+        });
         let completed = BTreeSet::from_iter(completed.map(|it| it.id));
         for stack in Vec::from_iter(self.releases.keys().cloned()) {
             let Some(history) = self.releases.get_mut(&stack).map(Arc::make_mut) else {
