@@ -122,31 +122,39 @@ fn a_changed_dependency_repeats_only_the_services_that_follow_it() -> Result<()>
 }
 
 #[test]
-fn a_job_that_has_failed_its_retry_does_not_count_as_done() -> Result<()> {
+fn a_job_that_has_failed_with_its_present_spec_does_not_count_as_done() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let folder = tempfile::tempdir()?;
-    let seed = |image: &str| json!({"seed": {"image": image, "restart": "no"}});
-    deploy_services(node, folder.path(), seed("once:1"))?.ok()?;
-    let broken = "service update -d --image broken:2 --update-failure-action continue shop_seed";
-    run(node, broken);
-    eventually(
-        "the update has ended with a failed task",
-        WAIT_LIMIT,
-        || {
-            let states = run(node, "service ps --format {{.CurrentState}} shop_seed");
-            let update = run(node, "service inspect -f {{.UpdateStatus.State}} shop_seed");
-            ensure!(
-                states.starts_with("Failed") && update == "completed",
-                "{states} {update}"
-            );
-            Ok(())
-        },
-    )?;
-    for _ in 0..2 {
-        let output = deploy_services(node, folder.path(), seed("broken:2"))?;
-        assert!(!output.succeeded(), "{output}");
-    }
+    let deploy = |database: &str, label: &str, flags: &str| {
+        let id = run(node, "node ls -q");
+        run(node, &format!("node update --label-add jobs={label} {id}"));
+        let quick = json!({"update_config": {"monitor": "100ms"}});
+        let placed = json!({"placement": {"constraints": ["node.labels.jobs==yes"]}});
+        let after = json!({"migrate": {"condition": "service_completed_successfully"}});
+        let file = json!({"name": "shop", "services": {
+            "db": {"image": database, "deploy": quick},
+            "migrate": {"image": "once:1", "depends_on": ["db"], "deploy": placed},
+            "web": {"image": "web:1", "depends_on": after, "deploy": quick},
+        }});
+        fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+        in_project(
+            node,
+            folder.path(),
+            &format!("deploy --resolve-image never{flags}"),
+        )
+    };
+    deploy("db:1", "yes", "")?.ok()?;
+    let failed = deploy("db:2", "no", " --wait-timeout 10s")?;
+    assert!(
+        failed.stderr.contains("failed: timed out") && failed.stderr.contains("rolled back"),
+        "{failed}"
+    );
+    let output = deploy("db:1", "yes", "")?.ok()?;
+    assert!(
+        output.contains("shop_migrate: its last run failed"),
+        "{output}"
+    );
     Ok(())
 }
 
