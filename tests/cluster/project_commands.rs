@@ -141,7 +141,7 @@ fn a_volume_or_a_password_is_not_left_by_accident() -> Result<()> {
     deploy("data", first)?.ok()?;
     let refused = deploy("rows", first)?;
     assert!(
-        refused.code == Some(2) && refused.stderr.contains("mount data:/data"),
+        refused.code == Some(2) && refused.stderr.contains("without its data in shop_data"),
         "{refused}"
     );
 

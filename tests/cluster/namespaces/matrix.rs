@@ -12,7 +12,8 @@ use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, se
 use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, run, text};
 
 /// The paths under which no role in a namespace permits anything.
-const CLUSTER_WIDE: [&str; 18] = [
+const CLUSTER_WIDE: [&str; 19] = [
+    "/swarmr/v1/stacks/a/import/",
     "/swarm/",
     "/metrics/",
     "/networks/a/connect/",
