@@ -418,6 +418,8 @@ mod tests {
             Ping,
             Start,
             NeededImages,
+            // It only reveals whether a stack is deployed.
+            StackOutcome,
             Called,
             Gossip,
             MeasurePath,
