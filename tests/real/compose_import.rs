@@ -9,6 +9,9 @@ use testhosts::{Host, Hosts, IMAGE_POSTGRES, IMAGE_TOOLS, IMAGE_WEB_1, WEB_PORT,
 use super::tools::script;
 use super::{WAIT_LIMIT, cluster};
 
+/// Expands to the directory of the anonymous volume of Compose's container.
+const STATE_DIRECTORY: &str = "$(engine inspect -f '{{range .Mounts}}{{println .Destination .Source}}{{end}}' \
+                               shop-web-1 | sed -n 's|^/state ||p')";
 const CONTAINERS: [&str; 2] = ["shop-db-1", "shop-web-1"];
 
 #[test]
@@ -94,7 +97,7 @@ fn check(hosts: &Hosts) -> Result<()> {
     write_project(server, &project())?;
     in_project(server, "mkdir pg; chown 999:999 pg; compose up -d")?.ok()?;
     append(server, CONTAINERS, &[], "compose")?;
-    in_project(server, "engine exec shop-web-1 chown 7 /state")?.ok()?;
+    in_project(server, &format!("chown 7 {STATE_DIRECTORY}"))?.ok()?;
 
     let mut broken = project();
     broken["services"]["seed"] = json!({
@@ -139,13 +142,15 @@ fn check(hosts: &Hosts) -> Result<()> {
         ensure!(task("shop_db").is_err() && task("shop_web").is_err());
         Ok(())
     })?;
-    let way_back = "mv pg pg.old; mkdir pg; \
-        swarmr volume backup $(engine volume ls -q | grep ^shop_pg-) | tar -x --numeric-owner -C pg; \
-        compose create; \
-        swarmr volume backup $(engine volume ls -q | grep ^shop_web-state-) | tar -x --numeric-owner -C \
-        $(engine inspect -f '{{range .Mounts}}{{println .Destination .Source}}{{end}}' shop-web-1 | sed -n 's|^/state ||p'); \
-        compose up -d --force-recreate; engine exec shop-web-1 stat -c %u /state";
-    let owner = in_project(server, way_back)?.ok()?;
+    let way_back = format!(
+        "mv pg pg.old; mkdir pg; \
+         swarmr volume backup $(engine volume ls -q | grep ^shop_pg-) | tar -x --numeric-owner -C pg; \
+         compose create >&2; \
+         swarmr volume backup $(engine volume ls -q | grep ^shop_web-state-) \
+         | tar -x --numeric-owner -C {STATE_DIRECTORY}; \
+         compose up -d --force-recreate >&2; stat -c %u {STATE_DIRECTORY}"
+    );
+    let owner = in_project(server, &way_back)?.ok()?;
     ensure!(owner.trim() == "7", "{owner}");
     check_containers(server, "true always")?;
     append(server, CONTAINERS, &["compose", "again", "swarmr"], "back")
