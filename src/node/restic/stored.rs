@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::Deserialize;
 use swarmr_spec::protection::BackupPolicy;
 use swarmr_spec::{Digest, Timestamp};
-use swarmr_state::objects::protection::Timeline;
+use swarmr_state::objects::protection::{BackupSnapshot, ReleaseStamp, Timeline};
 use swarmr_state::objects::volume::NamespaceIdentity;
 
 use crate::lineage;
@@ -25,6 +25,12 @@ const DESTINATION: &str = "destination=";
 const COMPANION: &str = "with=";
 const IMAGE: &str = "image=";
 const POLICY: &str = "policy=";
+const STACK: &str = "stack=";
+const SNAPSHOT: &str = "snapshot=";
+const MEMBER: &str = "member=";
+const RELEASE: &str = "release=";
+const RELEASE_CREATED: &str = "release-created=";
+const PARTIAL: &str = "partial";
 const ROUTINE: &str = "routine";
 const EMPTY: &str = "empty";
 const RESTORED: &str = "restored";
@@ -54,6 +60,8 @@ pub struct BackupLabel {
     pub companions: Vec<String>,
     pub images: BTreeSet<Digest>,
     pub policy: Option<BackupPolicy>,
+    pub stack: Option<String>,
+    pub snapshot: Option<BackupSnapshot>,
     pub is_routine: bool,
     pub is_empty: bool,
     pub is_restored: bool,
@@ -112,6 +120,17 @@ impl BackupLabel {
         if let Some(policy) = &self.policy {
             tags.push(format!("{POLICY}{policy}").replace(',', ";"));
         }
+        tags.extend(self.stack.iter().map(|name| format!("{STACK}{name}")));
+        if let Some(snapshot) = &self.snapshot {
+            tags.push(format!("{SNAPSHOT}{}", snapshot.id));
+            let members = snapshot.volumes.iter();
+            tags.extend(members.map(|name| format!("{MEMBER}{name}")));
+            tags.extend(snapshot.is_partial.then(|| PARTIAL.to_owned()));
+            if let Some(release) = snapshot.release {
+                tags.push(format!("{RELEASE}{}", release.number));
+                tags.push(format!("{RELEASE_CREATED}{}", release.created_at));
+            }
+        }
         for (flag, is_set) in [
             (ROUTINE, self.is_routine),
             (EMPTY, self.is_empty),
@@ -163,6 +182,10 @@ pub struct StoredBackup {
     pub images: BTreeSet<Digest>,
     /// The volume's policy when it was made.
     pub policy: Option<BackupPolicy>,
+    /// The stack that mounted the volume. It is recorded from format level 6.
+    pub stack: Option<String>,
+    /// The snapshot of that stack of which it is a part.
+    pub snapshot: Option<BackupSnapshot>,
     /// Whether a schedule or an operator started its run, and not an admin.
     pub is_routine: bool,
     pub is_empty: bool,
@@ -198,6 +221,17 @@ impl Tags {
 
     fn policy(&self) -> Option<BackupPolicy> {
         self.all(POLICY).next()?.replace(';', ",").parse().ok()
+    }
+
+    fn snapshot(&self, time: Timestamp) -> Option<BackupSnapshot> {
+        let release = self.get(RELEASE).zip(self.get(RELEASE_CREATED));
+        Some(BackupSnapshot {
+            id: self.get(SNAPSHOT)?,
+            time,
+            volumes: self.all(MEMBER).map(str::to_owned).collect(),
+            is_partial: self.has(PARTIAL),
+            release: release.map(|(number, created_at)| ReleaseStamp { number, created_at }),
+        })
     }
 
     fn position(&self) -> Option<Position> {
@@ -247,6 +281,8 @@ impl StoredBackup {
             companions: order.map(|_| tags.all(COMPANION).map(str::to_owned).collect()),
             images: tags.all(IMAGE).filter_map(|it| it.parse().ok()).collect(),
             policy: tags.policy(),
+            stack: tags.get(STACK),
+            snapshot: tags.snapshot(listed.time),
             is_routine: tags.has(ROUTINE),
             is_empty: tags.has(EMPTY),
             is_restored: tags.has(RESTORED),

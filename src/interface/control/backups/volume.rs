@@ -129,7 +129,7 @@ impl VolumeRepository {
 
     /// Returns the backups up to `time` that can be chosen without their ID. The data of an earlier
     /// namespace must not reach the present one by accident, nor may the upload of a node that was cut off.
-    fn eligible(&self, state: &State, time: Option<Timestamp>) -> Vec<StoredBackup> {
+    pub(crate) fn eligible(&self, state: &State, time: Option<Timestamp>) -> Vec<StoredBackup> {
         let timeline = state.timeline();
         let record = state
             .protection(&self.access.volume)

@@ -50,7 +50,7 @@ pub async fn list(
 }
 
 /// Lists the backups that the caller may see. `state` is unrestricted.
-async fn read_repository(
+pub(super) async fn read_repository(
     api: &RequestContext,
     state: &State,
     volume: &str,

@@ -11,6 +11,7 @@ mod locate;
 pub mod moves;
 mod policies;
 mod siblings;
+pub mod stored_snapshots;
 pub mod transfer;
 mod users;
 mod warnings;

@@ -12,6 +12,7 @@ mod images;
 mod lineage;
 mod policy;
 mod repository;
+mod stack_run;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub use failover::FailoverPlan;
 pub use images::{ImageBackup, ImageBackups};
 pub use lineage::{BackupContext, DestinationAccess, RestoredBackup, Timeline};
 pub use repository::{RepositoryAccess, UnpreparedRepository};
+pub use stack_run::{BackupSnapshot, CaptureStage, ReleaseStamp, StackRun};
 
 /// A place outside the cluster that stores backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,6 +186,12 @@ pub struct BackupStatus {
     /// Whether a client that is not an admin has requested `run`.
     #[serde(skip_serializing_if = "is_default")]
     pub by_operator: bool,
+    /// Set if the latest run is one of a stack. From format level 6.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack_run: Option<StackRun>,
+    /// The time of the newest snapshot that all volumes of the stack have stored, which retention keeps.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack_snapshot_at: Option<Timestamp>,
 }
 
 /// A request for one backup.
