@@ -87,7 +87,7 @@ fn volume(node: &LocalNode, name: &str) -> PathBuf {
 fn a_backup_works_as_soon_as_a_killed_daemon_is_back() {
     let fixture = Fixture::new();
     let backup = format!("volume backup data -o {}", fixture.file("data.tar"));
-    fixture.expect(&backup, 0, "may be inconsistent");
+    fixture.expect(&backup, 0, "");
     // Once `node ls` shows the new host name, the restarted daemon has a session with the leader.
     fixture.local[1].restart_with_own_hostname().unwrap();
     eventually("the worker has its new name", WAIT_LIMIT, || {
@@ -96,7 +96,7 @@ fn a_backup_works_as_soon_as_a_killed_daemon_is_back() {
         Ok(())
     })
     .unwrap();
-    fixture.expect(&backup, 0, "may be inconsistent");
+    fixture.expect(&backup, 0, "");
 }
 
 #[test]
@@ -105,11 +105,7 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     let manager = &fixture.local[0];
     let file = fixture.file("data.tar");
     let task = fixture.task();
-    fixture.expect(
-        &format!("volume backup data -o {file}"),
-        0,
-        "may be inconsistent",
-    );
+    fixture.expect(&format!("volume backup data -o {file}"), 0, "");
     fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
     assert!(fixture.task() == task && !fixture.is_paused());
     fixture.expect(&format!("volume backup data --stop -o {file}"), 0, "");
@@ -212,6 +208,35 @@ fn a_bad_archive_stops_no_task_and_creates_no_volume() {
 }
 
 #[test]
+fn a_backup_without_flags_has_the_files_of_one_instant() {
+    let fixture = Fixture::new();
+    fixture.add_large_file();
+    // The archive has not reached `row` yet, which follows the large file.
+    let mut stream = fixture.start_stalled_backup("");
+    assert!(!fixture.is_paused());
+    fs::write(fixture.row(), "written during the download").unwrap();
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n0\r\n\r\n") {
+        let mut chunk = [0; 64 << 10];
+        let length = stream.read(&mut chunk).unwrap();
+        assert!(length > 0, "the response is incomplete");
+        response.extend_from_slice(&chunk[..length]);
+    }
+    let end = String::from_utf8_lossy(&response[response.len() - (64 << 10)..]);
+    assert!(end.contains("first") && !end.contains("during the download"));
+
+    let snapshot = volume(&fixture.local[1], "data").with_file_name("snapshot-archive");
+    eventually("the snapshot is deleted", WAIT_LIMIT, || {
+        ensure!(!snapshot.exists());
+        Ok(())
+    })
+    .unwrap();
+    fs::write(&snapshot, "not a directory").unwrap();
+    let backup = format!("volume backup data -o {}", fixture.file("data.tar"));
+    fixture.expect(&backup, 4, "use --stop or --pause");
+}
+
+#[test]
 fn an_interrupted_backup_is_incomplete_and_leaves_the_task_running() {
     let fixture = Fixture::new();
     fixture.add_large_file();
@@ -245,6 +270,14 @@ fn a_volume_cannot_be_removed_during_its_backup_without_failing_it() {
     let fixture = Fixture::new();
     fixture.add_large_file();
     run(&fixture.local[0], "service rm db");
+    // Only an unused volume is read in place.
+    eventually("the container is gone", WAIT_LIMIT, || {
+        let engine = fs::read(fixture.local[1].state_dir().join("fake-engine"))?;
+        let engine: Value = serde_json::from_slice(&engine)?;
+        ensure!(engine["containers"] == serde_json::json!({}), "{engine}");
+        Ok(())
+    })
+    .unwrap();
     let mut stream = fixture.start_stalled_backup("");
     fixture.expect("volume rm data", 4, "a backup is reading volume data");
 

@@ -6,8 +6,7 @@ use swarmr_spec::NodeId;
 
 /// The content type of a volume's backup.
 pub const ARCHIVE_TYPE: &str = "application/x-tar";
-/// Response header with a warning, set if running containers may be changing the volume during its
-/// backup.
+/// Response header in which a manager of 0.3.0, which takes no snapshot, warns that a volume is in use.
 pub const WARNING_HEADER: &str = "x-swarmr-warning";
 
 /// The node on which a volume was restored.

@@ -27,7 +27,7 @@ const START_DEADLINE: Duration = Duration::from_secs(360);
 /// What happens to the volume's tasks: the form's value, which is also the API's flag, and its
 /// label.
 const MODES: [(&str, &str); 3] = [
-    ("", "Keep them running. The backup may be inconsistent."),
+    ("", "Keep them running, and download a snapshot."),
     ("pause", "Pause them until the download ends."),
     ("stop", "Stop their services until the download ends."),
 ];

@@ -59,7 +59,7 @@ impl ManagerStream {
 
     /// Reports the running containers that mount the volume, and waits for the manager's `Proceed`.
     /// The manager first stops their services if the user requested that.
-    async fn synchronize(&self, running: &[VolumeUser]) -> io::Result<()> {
+    pub(super) async fn synchronize(&self, running: &[VolumeUser]) -> io::Result<()> {
         let running = running
             .iter()
             .map(|user| user.name.clone())
@@ -146,7 +146,7 @@ impl Volumes {
     }
 
     async fn back_up(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         quiesce: Quiesce,
         manager: &ManagerStream,
@@ -173,10 +173,20 @@ impl Volumes {
         if quiesce == Quiesce::Stop {
             check_stoppable(name, &running)?;
         }
+        if quiesce == Quiesce::No
+            && !running.is_empty()
+            && !swarmr_volume::is_empty(&root).map_err(archive_error)?
+        {
+            return self.archive_snapshot(name, &running, manager).await;
+        }
         if quiesce != Quiesce::Pause {
             manager.synchronize(&running).await?;
-            let allowed = (quiesce == Quiesce::Stop).then_some(&[][..]);
-            return self.send_archive(name, root, allowed, manager).await;
+            let allowed = if quiesce == Quiesce::No {
+                &running[..]
+            } else {
+                &[]
+            };
+            return self.send_archive(name, root, Some(allowed), manager).await;
         }
         let tasks = running.iter().filter_map(|user| user.task).collect();
         let awake = self.statuses.idle.keep_awake(tasks).await;
@@ -197,7 +207,7 @@ impl Volumes {
 
     /// Sends the volume as a tar archive. If `allowed` is set, fails if any other running container
     /// mounts the volume before or after the archive is written.
-    async fn send_archive(
+    pub(super) async fn send_archive(
         &self,
         name: &str,
         root: PathBuf,

@@ -14,6 +14,7 @@
 
 mod anonymous;
 mod archive;
+mod archive_snapshot;
 mod backup;
 mod backup_restore;
 mod backup_upload;

@@ -76,6 +76,13 @@ features! {
             "[An operator's backups displace no others](backups.md#retention)",
             nodes: "Those that back up volumes",
             until_then: "An operator's `backup run` counts as an admin's.";
+        StackBackups =>
+            "[Backups of a stack at one instant](backups.md#stacks), and [keeping their copy between \
+             runs](backups.md#cost)",
+            nodes: "Those that back up volumes",
+            until_then: "Only the volumes of one task share an instant, and each backup reads the whole volume.";
+        /// A node writes the archive of a volume that is in use from a snapshot.
+        ArchiveSnapshots;
         /// Access to a container has its own kind of audit record.
         AccessRecords;
         AdoptedVolumes =>

@@ -14,7 +14,7 @@ use swarmr_io::pipe::Pipe;
 use swarmr_protocol::volume::{ArchiveError, ArchiveMessage, Quiesce};
 use swarmr_spec::{NodeId, ServiceId};
 use swarmr_state::objects::volume::{Binding, VolumeAction};
-use swarmr_state::{Op, State};
+use swarmr_state::{Feature, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 
 use super::change;
@@ -144,24 +144,43 @@ impl ArchiveTransfer {
 
     /// Waits for the node's `Ready`, and returns the running containers that it names.
     pub async fn ready(&mut self) -> Result<Vec<String>, RequestError> {
-        match self.receive().await? {
-            ArchiveMessage::Ready { running } => Ok(running),
-            _ => Err(out_of_order()),
+        loop {
+            match self.receive().await? {
+                ArchiveMessage::Ready { running } => return Ok(running),
+                ArchiveMessage::Progress { .. } => {}
+                _ => return Err(out_of_order()),
+            }
         }
     }
 
-    pub async fn begin_backup(&mut self, quiesce: Quiesce) -> Result<Vec<String>, RequestError> {
+    pub async fn begin_backup(&mut self, quiesce: Quiesce) -> Result<(), RequestError> {
         let volume = self.name.clone();
         let node = self.node;
         self.send(&ArchiveMessage::Backup { volume, quiesce })
             .await?;
         let running = self.ready().await?;
+        if quiesce == Quiesce::No && !running.is_empty() {
+            self.check_takes_snapshots()?;
+        }
         self.record(VolumeAction::Backup { node }).await?;
         if quiesce == Quiesce::Stop {
             self.stop_services(State::has_finished).await?;
         }
-        self.send(&ArchiveMessage::Proceed).await?;
-        Ok(running)
+        self.send(&ArchiveMessage::Proceed).await
+    }
+
+    /// A node of an earlier release would read the files while they change.
+    fn check_takes_snapshots(&self) -> Result<(), RequestError> {
+        let state = self.api.control.local_state();
+        let node = state.node(self.node);
+        if node.is_some_and(|it| it.description.supports(Feature::ArchiveSnapshots)) {
+            return Ok(());
+        }
+        Err(RequestError::Conflict(format!(
+            "volume {} is in use, and node {} takes no snapshot for an archive until it is upgraded; \
+             use --stop or --pause",
+            self.name, self.hostname
+        )))
     }
 
     /// Waits until the node accepts the archive.

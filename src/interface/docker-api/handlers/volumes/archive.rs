@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Request, Response};
-use swarmr_api_types::volume_archive::{ARCHIVE_TYPE, VolumeRestored, WARNING_HEADER};
+use swarmr_api_types::volume_archive::{ARCHIVE_TYPE, VolumeRestored};
 use swarmr_control::request::RequestError;
 use swarmr_control::volumes::transfer::{ArchiveTransfer, RestoreOptions, out_of_order};
 use swarmr_http_server::error::ApiError;
@@ -42,8 +42,8 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     let (chunks, mut body) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
         match transfer.begin_backup(quiesce).await {
-            Ok(running) => {
-                let _ = started_sender.send(Ok(running));
+            Ok(()) => {
+                let _ = started_sender.send(Ok(()));
                 let relayed = relay(&mut transfer, &chunks).await;
                 let result = transfer.finish(relayed).await;
                 if let Err(error) = &result {
@@ -54,7 +54,7 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
             Err(error) => drop(started_sender.send(transfer.finish(Err(error)).await)),
         }
     });
-    let running: Vec<String> = started.await.map_err(internal)??;
+    started.await.map_err(internal)??;
     // Only the end marker `Ok(None)` completes the response. An error or a closed channel aborts
     // the connection.
     let frames = stream::poll_fn(move |context| {
@@ -67,13 +67,6 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     let mut response: Response<crate::Body> = Response::new(StreamBody::new(frames).boxed_unsync());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(ARCHIVE_TYPE));
-    if quiesce == Quiesce::No && !running.is_empty() {
-        let warning = format!(
-            "volume {name} is in use by {}, so the backup may be inconsistent; use --stop or --pause",
-            api.conceal(&running.join(", "))
-        );
-        headers.insert(WARNING_HEADER, warning.parse().map_err(internal)?);
-    }
     Ok(response)
 }
 

@@ -78,6 +78,17 @@ const fn or_use_reflinks(has_reflinks: bool) -> &'static str {
 }
 
 impl SnapshotError {
+    /// Describes the error for a snapshot that no policy controls.
+    pub(in crate::volumes) fn without_policy_advice(&self) -> String {
+        match self {
+            Self::Empty(_) => "it was emptied meanwhile".to_owned(),
+            Self::PauseTooLong { max_pause, .. } => {
+                format!("it needs a pause of more than {max_pause:?}")
+            }
+            _ => self.to_string(),
+        }
+    }
+
     pub(in crate::volumes) fn is_disk_full(&self) -> bool {
         match self {
             Self::NoRoom { .. } => true,

@@ -48,6 +48,8 @@ const REST_MAX: Duration = Duration::from_secs(30);
 pub(super) enum SnapshotUse {
     Replication,
     Backup,
+    /// A tar archive.
+    Archive,
 }
 
 impl SnapshotUse {
@@ -55,6 +57,7 @@ impl SnapshotUse {
         match self {
             Self::Replication => "snapshot-replication",
             Self::Backup => "snapshot-backup",
+            Self::Archive => "snapshot-archive",
         }
     }
 }

@@ -77,7 +77,7 @@ impl Tree {
             }
         }
         let options = MirrorOptions {
-            is_lasting: paths.usage == SnapshotUse::Replication,
+            is_lasting: matches!(paths.usage, SnapshotUse::Replication | SnapshotUse::Backup),
             ..MirrorOptions::default()
         };
         let prepared = paths.reserve_space(proceed).and_then(|_reservation| {
@@ -228,7 +228,7 @@ fn check_content(group: &[Paths], tree: fn(&Paths) -> &PathBuf) -> Result<(), Sn
     for paths in group {
         if !is_empty(tree(paths)).map_err(|error| paths.copy_error(error))? {
             has_useful_volume = true;
-            if !paths.had_content() {
+            if !paths.had_content() && paths.usage != SnapshotUse::Archive {
                 let marker = paths.directory.with_file_name(HAD_CONTENT);
                 fs::write(&marker, "").map_err(file_error(&marker))?;
             }
