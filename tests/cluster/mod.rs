@@ -77,6 +77,7 @@ mod upgrade_command;
 mod users;
 mod volume_archives;
 mod volume_deletion;
+mod volume_names;
 mod volumes;
 mod waiting;
 mod watchdog;

@@ -4,11 +4,10 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::ensure;
 use serde_json::Value;
-use testhosts::{Local, LocalNode, Output, eventually};
+use testhosts::{Local, LocalNode, eventually};
 
 use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
 
@@ -311,37 +310,6 @@ fn a_stopped_service_starts_again_if_the_manager_dies_but_not_if_a_user_stops_it
     })
     .unwrap();
     converged(manager, "db", 0).unwrap();
-}
-
-#[test]
-fn a_restore_over_a_short_name_creates_no_other_volume() -> anyhow::Result<()> {
-    let local = cluster(1, 1)?;
-    let node = &local[0];
-    let folder = tempfile::tempdir()?;
-    let swarmr = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
-        command
-            .current_dir(folder.path())
-            .arg("--socket")
-            .arg(node.socket());
-        Output::of(command.args(line.split(' ')))
-    };
-    let file = "
-name: shop
-services: {db: {image: 'db:1', volumes: ['data:/data']}}
-volumes: {data: }
-";
-    fs::write(folder.path().join("compose.yaml"), file)?;
-    swarmr("stack deploy -c compose.yaml shop")?.ok()?;
-    swarmr("volume backup shop_data --pause -o data.tar")?.ok()?;
-    let refused = swarmr("volume restore data -i data.tar --stop --force")?;
-    assert!(
-        refused.code == Some(3) && refused.stderr.contains("shop_data"),
-        "{refused}"
-    );
-    assert!(!volume(node, "data").exists());
-    swarmr("volume restore data -i data.tar")?.ok()?;
-    Ok(())
 }
 
 #[test]

@@ -802,6 +802,7 @@ fn volume_stream_format_is_compatible_with_releases() {
             volumes: vec![text("rows")],
             snapshot_at: Timestamp(1_000),
         },
+        ArchiveMessage::StripComponents(1),
     ];
     check_all_variants(&mut group, (source_file, "ArchiveMessage"), &messages);
     group.finish();

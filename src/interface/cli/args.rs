@@ -27,6 +27,7 @@ use crate::commands::namespace::NamespaceCommand;
 use crate::commands::network::NetworkCommand;
 use crate::commands::node::NodeCommand;
 use crate::commands::operation::OperationArgs;
+use crate::commands::project::ENVIRONMENT_VARIABLE;
 use crate::commands::ps::PsArgs;
 use crate::commands::registry::RegistryCommand;
 use crate::commands::route::RouteCommand;
@@ -199,7 +200,14 @@ pub(crate) enum Command {
     /// Turn on the Kubernetes API, and give kubectl, Helm and k9s access to it
     Kubeconfig(KubeconfigArgs),
     /// Manage named volumes on all nodes
+    #[command(
+        after_help = "In a project's directory, these commands take the names in its Compose file, and -E NAME \
+        selects an environment."
+    )]
     Volume {
+        /// Environment of the project in this directory, such as staging; its stack is PROJECT-NAME
+        #[arg(short = 'E', long, env = ENVIRONMENT_VARIABLE, value_name = "NAME", global = true)]
+        environment: Option<String>,
         #[command(subcommand)]
         command: VolumeCommand,
     },

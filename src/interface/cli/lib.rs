@@ -297,7 +297,10 @@ async fn dispatch(
         Command::Namespace { command } => namespace::run(context, command).await,
         Command::Selector { command } => selector::run(context, command).await,
         Command::Image { command } => image::run(context, command).await,
-        Command::Volume { command } => volume::run(context, command).await,
+        Command::Volume {
+            environment,
+            command,
+        } => volume::run(context, environment, command).await,
         Command::Registry { command } => registry::run(context, command).await,
         Command::Webhook { command } => webhook::run(context, command).await,
         Command::Client { command } => client::run(context, command).await,

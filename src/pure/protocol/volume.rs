@@ -146,11 +146,14 @@ pub enum ArchiveMessage {
         /// Why the command failed.
         error: Option<String>,
     },
-    /// Asks whether a failover could promote a replica. The node sends `End`, or a `Conflict` if not.
+    /// Asks whether a failover could promote a replica. The node sends `End`, or a `Conflict` if not. While
+    /// it reads a large replica, it sends `Progress`.
     CheckReplica {
         volumes: Vec<String>,
         snapshot_at: Timestamp,
     },
+    /// May precede the first `Data` of a restore: the number of folders to remove from each path.
+    StripComponents(u32),
 }
 
 /// How the containers that use a volume are kept from writing during a backup.

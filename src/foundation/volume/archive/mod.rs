@@ -9,6 +9,7 @@ mod acl;
 mod pax;
 pub(crate) mod read;
 mod restore;
+mod top_folder;
 mod write;
 
 pub use restore::Staged;

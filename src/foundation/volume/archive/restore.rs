@@ -10,6 +10,7 @@ use rustix::fs::{Mode, OFlags, RenameFlags};
 
 use super::COPY_BYTES;
 use super::read::ArchiveReader;
+use super::top_folder::TopFolder;
 use crate::entry::Kind;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
@@ -32,6 +33,16 @@ pub struct Staged {
 impl Staged {
     /// Extracts the whole archive and writes it to disk. The tree at `root` stays as it is.
     pub fn extract(root: &Path, archive: impl Read) -> Result<Self> {
+        Self::extract_stripped(root, archive, None)
+    }
+
+    /// Like [`Self::extract`], without the first `strip_components` folders of each path. With `None`, an
+    /// archive is refused if it is unclear whether its top folder belongs to the tree.
+    pub fn extract_stripped(
+        root: &Path,
+        archive: impl Read,
+        strip_components: Option<u32>,
+    ) -> Result<Self> {
         let current = Inode::root(root)?;
         let staged = Self::create(root)?;
         let top = TreePath::default();
@@ -39,7 +50,7 @@ impl Staged {
         let mut writer = Writer::new(&directory)?;
         // Keep the current root's metadata, in case the archive has no entry for its root.
         writer.put(&top, &current.entry(&top)?, current.accessed())?;
-        extract(archive, &mut writer)?;
+        extract(archive, TopFolder::new(strip_components), &mut writer)?;
         writer.finish()?;
         rustix::fs::syncfs(&directory).context("flush", "the volume to disk")?;
         Ok(staged)
@@ -137,11 +148,15 @@ fn locate(root: &Path) -> Result<(Inode, Vec<u8>)> {
     )))
 }
 
-fn extract(archive: impl Read, writer: &mut Writer) -> Result<()> {
+fn extract(archive: impl Read, mut top_folder: TopFolder, writer: &mut Writer) -> Result<()> {
     let mut reader = ArchiveReader::new(BufReader::with_capacity(COPY_BYTES, archive));
     let mut is_empty = true;
-    while let Some(member) = reader.next_member()? {
+    while let Some(mut member) = reader.next_member()? {
         is_empty = false;
+        if !top_folder.place(&mut member)? {
+            reader.content(&member, &mut |_, _| Ok(()))?;
+            continue;
+        }
         let path = &member.path;
         let Kind::File { size } = member.entry.kind else {
             writer.put(path, &member.entry, member.accessed)?;
@@ -161,6 +176,6 @@ fn extract(archive: impl Read, writer: &mut Writer) -> Result<()> {
     if is_empty {
         Err(Error::Invalid("the archive has no entries".to_owned()))
     } else {
-        Ok(())
+        top_folder.finish()
     }
 }

@@ -34,6 +34,10 @@ fn restore(root: &Path, archive: &[u8]) -> swarmr_volume::Result<()> {
     Staged::extract(root, archive)?.commit(root)
 }
 
+fn restore_stripped(root: &Path, archive: &[u8], count: u32) -> swarmr_volume::Result<()> {
+    Staged::extract_stripped(root, archive, Some(count))?.commit(root)
+}
+
 fn populated() -> Pair {
     let pair = Pair::new();
     populate(&pair.from);
@@ -204,11 +208,61 @@ fn missing_parents_are_created_and_the_root_keeps_its_owner() {
     let pair = Pair::new();
     std::os::unix::fs::chown(&pair.to, Some(999), Some(999)).unwrap();
     let root = listing(&pair.to).remove(0);
-    restore(
-        &pair.to,
-        &craft_archive(&[(EntryType::Regular, "/a/b/c", "")]),
-    )
-    .unwrap();
+    let archive = craft_archive(&[(EntryType::Regular, "/a/b/c", "")]);
+    restore_stripped(&pair.to, &archive, 0).unwrap();
     assert!(pair.to.join("a/b/c").is_file());
     assert_eq!(listing(&pair.to)[0], root);
+}
+
+#[test]
+fn a_stripped_top_folder_becomes_the_root() {
+    let pair = populated();
+    let folder = pair.from.file_name().unwrap().to_str().unwrap();
+    let arguments = ["-c", "--xattrs", "--acls", "--sparse", folder];
+    let archive = gnu_tar(pair.from.parent().unwrap(), &arguments, &[]);
+    let error = restore(&pair.to, &archive).unwrap_err().to_string();
+    assert!(error.contains("--strip-components 1 if"), "{error}");
+    assert!(swarmr_volume::is_empty(&pair.to).unwrap());
+    restore_stripped(&pair.to, &archive, 1).unwrap();
+    assert_equal(&pair.from, &pair.to);
+}
+
+#[test]
+fn only_an_archive_with_one_top_folder_and_no_root_entry_is_ambiguous() {
+    // The entries, the folders to strip, and a file of the result or a part of the error.
+    let cases: [(&str, Option<u32>, Result<&str, &str>); 14] = [
+        ("./ ./db/ ./db/rows", None, Ok("db/rows")),
+        ("db/ db/rows index", None, Ok("db/rows")),
+        ("db/rows wal/log", None, Ok("wal/log")),
+        ("rows", None, Ok("rows")),
+        ("./db/ ./db/rows", None, Err("components 1 if")),
+        ("._db db/ db/._rows db/rows", None, Err("components 1 if")),
+        ("a/b/base/1 a/ a/b/rows", None, Err("components 2 if")),
+        ("db/ db/rows", Some(0), Ok("db/rows")),
+        ("._db db/ db/rows", Some(1), Ok("rows")),
+        ("./ ./_data/ ./_data/rows", Some(1), Ok("rows")),
+        ("a/ a/b/ a/b/base/1 a/b/rows", Some(2), Ok("base/1")),
+        ("db/rows index", Some(1), Err("use 0 or less")),
+        ("db/rows wal/log", Some(1), Err("use 0 or less")),
+        ("db/", Some(2), Err("use 1 or less")),
+    ];
+    for (paths, strip, expected) in cases {
+        let pair = Pair::new();
+        let entries = Vec::from_iter(paths.split(' ').map(|path| {
+            let kind = if path.ends_with('/') {
+                EntryType::Directory
+            } else {
+                EntryType::Regular
+            };
+            (kind, path, "")
+        }));
+        let archive = craft_archive(&entries);
+        let restored = Staged::extract_stripped(&pair.to, archive.as_slice(), strip)
+            .and_then(|staged| staged.commit(&pair.to));
+        match (restored, expected) {
+            (Ok(()), Ok(file)) => assert!(pair.to.join(file).is_file(), "{paths}"),
+            (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
+            (restored, _) => panic!("{paths}: {restored:?}"),
+        }
+    }
 }

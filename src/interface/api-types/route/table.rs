@@ -673,6 +673,7 @@ fn volumes() -> Vec<Endpoint> {
                 .text("node", "The node to restore on. By default the one that the volume is bound to.")
                 .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
                 .flag("force", "Restore even if the volume is not empty.")
+                .number("strip-components", "Removes this many folders from each path. Required if the archive has one top folder and no entry for its root.")
                 .accepts_file()
                 .returns::<VolumeRestored>()),
         post("/swarmr/v1/volumes/{}/undelete", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeUndelete(it.name()),

@@ -35,4 +35,5 @@ pub(crate) mod upgrade;
 pub(crate) mod user;
 mod values;
 pub(crate) mod volume;
+mod volume_names;
 pub(crate) mod webhook;

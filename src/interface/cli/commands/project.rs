@@ -1,6 +1,6 @@
 //! The project in the working directory: its Compose files, its environment and its stack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Args;
@@ -12,7 +12,7 @@ use super::stack::source::{IgnoreWarnings, Source, SourceFlags, no_compose_file}
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
-pub(super) const ENVIRONMENT_VARIABLE: &str = "SWARMR_ENVIRONMENT";
+pub(crate) const ENVIRONMENT_VARIABLE: &str = "SWARMR_ENVIRONMENT";
 const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// The environments that the shared files are meant for.
 pub(super) const PRODUCTION: [&str; 2] = ["production", "prod"];
@@ -30,6 +30,8 @@ pub(crate) struct Project {
     pub(crate) stack: String,
     /// The names in the Compose files, of all profiles.
     pub(crate) services: BTreeSet<String>,
+    /// The keys of its volumes, each with the name of its own that it may have.
+    pub(crate) volumes: BTreeMap<String, Option<String>>,
 }
 
 impl ProjectArgs {
@@ -45,8 +47,10 @@ impl ProjectArgs {
             };
         };
         self.select(&mut source)?;
+        let names = source.load_with(&IgnoreWarnings, outline)?;
         Ok(Some(Project {
-            services: source.load_with(&IgnoreWarnings, outline)?.services,
+            services: names.services,
+            volumes: names.volumes,
             stack: source.request.name,
         }))
     }

@@ -7,7 +7,6 @@ use swarmr_client::api;
 use swarmr_client::deploy::{ListedFile, stack_services};
 use swarmr_compose::StackFile;
 use swarmr_compose::references::files_of;
-use swarmr_spec::namespace::has_prefix;
 
 use super::project::ProjectArgs;
 use super::stack::source::SourceFlags;
@@ -181,38 +180,4 @@ pub(super) async fn file(
         _ => {}
     }
     context.resolve(kind, name).await
-}
-
-/// Resolves the name of a volume that exists, or has backups at the destination `from`.
-pub(super) async fn volume(
-    context: &Context,
-    args: &ProjectArgs,
-    name: &str,
-    from: Option<&str>,
-) -> Result<String, Failure> {
-    let literal = context.scope.qualify_checked(name)?;
-    let Some(stack) = optional_stack(context, args)? else {
-        return Ok(literal);
-    };
-    let own = in_stack(&stack, name);
-    let is_own = has_environment(args)
-        || ((is_foreign(context, &literal).await || !has_data(context, &literal, from).await?)
-            && has_data(context, &own, from).await?);
-    checked(context, args, name, if is_own { own } else { literal }).await
-}
-
-/// Returns whether a name is outside the namespaces that the client is limited to.
-async fn is_foreign(context: &Context, name: &str) -> bool {
-    let namespaces = context.own_namespaces().await;
-    namespaces.is_some_and(|all| !all.iter().any(|it| has_prefix(it, name)))
-}
-
-async fn has_data(context: &Context, volume: &str, from: Option<&str>) -> Result<bool, Failure> {
-    match context.call(api::volumes::inspect(volume)).await {
-        Err(failure) if failure.exit == Exit::NotFound => {
-            let backups = context.client.volume_backups(volume, from).await;
-            Ok(backups.is_ok_and(|backups| !backups.is_empty()))
-        }
-        found => found.map(|_| true),
-    }
 }

@@ -391,18 +391,21 @@ async fn extract_upload(
     claim: Arc<Claim>,
     manager: &ManagerStream,
 ) -> Result<Staged, ArchiveError> {
+    let (strip_components, chunk) = match manager.receive().await? {
+        ArchiveMessage::StripComponents(count) => (Some(count), Some(Bytes::new())),
+        ArchiveMessage::Data(chunk) => (None, Some(chunk)),
+        ArchiveMessage::End => (None, None),
+        _ => return Err(out_of_order().into()),
+    };
     let reader = manager.reader.clone().lock_owned().await;
     let staged = blocking::run(move |waiter| {
         let _claim = claim;
-        let chunk = Some(Bytes::new());
-        Staged::extract(
-            &root,
-            ChunkReader {
-                waiter,
-                reader,
-                chunk,
-            },
-        )
+        let archive = ChunkReader {
+            waiter,
+            reader,
+            chunk,
+        };
+        Staged::extract_stripped(&root, archive, strip_components)
     });
     staged.await.map_err(archive_error)
 }

@@ -14,7 +14,7 @@ mod ports;
 mod readiness;
 mod unsupported;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
@@ -144,6 +144,8 @@ pub struct Outline {
     pub is_named: bool,
     /// The services of all profiles.
     pub services: BTreeSet<String>,
+    /// The keys of the volumes, each with its name if that is explicit or external.
+    pub volumes: BTreeMap<String, Option<String>>,
 }
 
 /// Reads the names, despite mistakes elsewhere in the files. Only with an empty `request.name` is
@@ -169,7 +171,13 @@ pub fn outline(request: &Request, files: &Files) -> Outcome<Outline> {
         let enabled = entries(&project.tree, "services")
             .iter()
             .flat_map(load::with_pre_start_jobs);
+        let volumes = entries(&project.tree, "volumes").iter().map(|volume| {
+            let external = is_true(&volume.node, "external").then_some(volume.key.as_str());
+            let name = text(&volume.node, "name").or(external);
+            (volume.key.clone(), name.map(str::to_owned))
+        });
         Outline {
+            volumes: volumes.collect(),
             is_named: names[..2].iter().flatten().any(|name| !name.is_empty()),
             name: name.trim_start_matches(['-', '_']).to_owned(),
             services: enabled.chain(project.left_out).collect(),

@@ -89,6 +89,10 @@ features! {
             "[Taking over the anonymous volumes of running tasks](stacks.md#data-and-host-names)",
             nodes: "Those that run the tasks",
             until_then: "`swarmr deploy` refuses to replace a task that has data in one.";
+        StripComponents =>
+            "[Checking and stripping an archive's top folder](volumes.md#tar-archives)",
+            nodes: "The volume's node",
+            until_then: "An archive is restored with its top folder.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A binding records that its node has taken it over.

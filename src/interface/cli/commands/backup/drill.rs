@@ -5,6 +5,8 @@ use swarmr_api_types::drill::DrillResult;
 use swarmr_api_types::format::age::go_duration;
 use swarmr_compose::stack_name;
 
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::progress::{Line, Step, Wait, WaitFlags};
@@ -15,15 +17,24 @@ use crate::progress::{Line, Step, Wait, WaitFlags};
     Compose file sets a service's check command, and a schedule."
 )]
 pub(crate) struct TestArgs {
-    /// Stack name
+    /// Stack name [default: that of the project in this directory]
     #[arg(value_parser = stack_name)]
-    stack: String,
+    stack: Option<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
     #[command(flatten)]
     wait: WaitFlags,
 }
 
 pub(super) async fn run(context: &Context, args: &TestArgs) -> Result<(), Failure> {
-    let stack = context.scope.qualify_stack_checked(&args.stack)?;
+    let stack = match &args.stack {
+        Some(stack) => context.scope.qualify_stack_checked(stack)?,
+        None if args.project.find()?.is_none() => {
+            return Err(Failure::usage("this directory has no Compose file")
+                .next("Name a stack, or change to the project's directory."));
+        }
+        None => short_names::stack(context, &args.project).await?,
+    };
     let request = context.client.request_drill(&stack).await?;
     if args.wait.detach {
         return context.print(&format!("requested a drill of stack {stack}\n"));

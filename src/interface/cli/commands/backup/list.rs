@@ -8,6 +8,7 @@ use swarmr_spec::Timestamp;
 use super::{no_destination_failure, short_id};
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
+use crate::commands::volume_names::{Lookup, VolumeNames};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -49,7 +50,8 @@ pub(crate) struct LsArgs {
 pub(super) async fn run(context: &Context, args: &LsArgs) -> Result<(), Failure> {
     if let Some(volume) = &args.volume {
         let from = args.from.as_deref();
-        let volume = short_names::volume(context, &args.project, volume, from).await?;
+        let names = VolumeNames::load(context, &args.project)?;
+        let volume = names.resolve(volume, Lookup::Backups(from)).await?;
         let backups = context.client.volume_backups(&volume, from).await?;
         return print(context, &backups, args);
     }

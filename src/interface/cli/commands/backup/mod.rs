@@ -59,7 +59,7 @@ pub(super) fn short_id(id: &str) -> &str {
     id.get(..8).unwrap_or(id)
 }
 
-fn no_volume_failure() -> Failure {
+pub(super) fn no_volume_failure() -> Failure {
     Failure::usage("an environment is selected, but no volume")
         .next("Name a volume, or omit -E and unset SWARMR_ENVIRONMENT.")
 }

@@ -11,6 +11,7 @@ use swarmr_client::api;
 use super::{coverage, no_destination_failure};
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
+use crate::commands::volume_names::{Lookup, VolumeNames};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::progress::{Line, Step, Wait, WaitFlags};
@@ -166,8 +167,9 @@ async fn subjects(context: &Context, args: &RunArgs) -> Result<Vec<Subject>, Fai
     let scope = &context.scope;
     if !args.volumes.is_empty() {
         let mut subjects = Vec::new();
+        let names = VolumeNames::load(context, &args.project)?;
         for name in &args.volumes {
-            let name = short_names::volume(context, &args.project, name, None).await?;
+            let name = names.resolve(name, Lookup::Existing).await?;
             subjects.push(Subject::Volume(name));
         }
         return Ok(subjects);

@@ -43,7 +43,15 @@ pub(crate) struct BackupArgs {
 
 pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("pause", args.pause)];
-    let path = request_target(context, &args.name, "backup", args.node.as_deref(), flags).await?;
+    let path = request_target(
+        context,
+        &args.name,
+        "backup",
+        args.node.as_deref(),
+        flags,
+        None,
+    )
+    .await?;
     let file = args
         .output
         .as_deref()
@@ -109,7 +117,8 @@ pub(super) async fn restore(
     args: &RestoreArgs,
 ) -> Result<Restored, Failure> {
     let flags = [("stop", args.stop), ("force", args.force)];
-    let path = request_target(context, name, "restore", args.node.as_deref(), flags).await?;
+    let node = args.node.as_deref();
+    let path = request_target(context, name, "restore", node, flags, args.strip_components).await?;
     let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
     let input_name = file.unwrap_or(Path::new("standard input"));
     let input: Box<dyn Read + Send> = match file {
@@ -151,7 +160,9 @@ async fn request_target(
     verb: &str,
     node: Option<&str>,
     flags: [(&str, bool); 2],
+    strip_components: Option<u32>,
 ) -> Result<String, Failure> {
+    let strip = strip_components.map(|count| count.to_string());
     let node = match node {
         Some(node) => Some(context.node_name(node).await?),
         None => None,
@@ -159,6 +170,7 @@ async fn request_target(
     let set = flags.into_iter().filter(|(_, is_set)| *is_set);
     let mut query: Vec<(&str, &str)> = set.map(|(flag, _)| (flag, "1")).collect();
     query.extend(node.as_deref().map(|node| ("node", node)));
+    query.extend(strip.as_deref().map(|count| ("strip-components", count)));
     Ok(api::volumes::action(name, verb).query(&query).target())
 }
 

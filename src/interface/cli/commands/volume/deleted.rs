@@ -6,8 +6,7 @@ use swarmr_api_types::volume::DeletedVolume;
 use swarmr_client::api;
 
 use super::{post, resume};
-use crate::commands::project::ProjectArgs;
-use crate::commands::short_names;
+use crate::commands::volume_names::VolumeNames;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -33,8 +32,6 @@ const COLUMNS: Columns = Columns {
 pub(crate) struct UndeleteArgs {
     /// Volume name
     pub(super) volume: String,
-    #[command(flatten)]
-    project: ProjectArgs,
     /// The ID from "swarmr volume ls --deleted" [default: the latest deletion of this name]
     #[arg(long)]
     id: Option<String>,
@@ -43,26 +40,13 @@ pub(crate) struct UndeleteArgs {
     force: bool,
 }
 
-impl UndeleteArgs {
-    pub(super) async fn resolve_short_name(&mut self, context: &Context) -> Result<(), Failure> {
-        let Some(stack) = short_names::optional_stack(context, &self.project)? else {
-            return Ok(());
-        };
-        let own = short_names::in_stack(&stack, &self.volume);
-        let literal = context.scope.qualify_checked(&self.volume)?;
-        let deleted = context.call(api::volumes::list_deleted()).await?;
-        let is_deleted = |name: &str| deleted.iter().any(|volume| volume.name == name);
-        if short_names::has_environment(&self.project)
-            || (!is_deleted(&literal) && is_deleted(&own))
-        {
-            self.volume = short_names::checked(context, &self.project, &self.volume, own).await?;
-        }
-        Ok(())
-    }
-}
-
-pub(super) async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
+pub(super) async fn list(
+    context: &Context,
+    args: &ListArgs,
+    names: &VolumeNames<'_>,
+) -> Result<(), Failure> {
     let mut volumes = context.call(api::volumes::list_deleted()).await?;
+    volumes.retain(|it| names.is_selected(&it.name));
     context
         .scope
         .retain_and_shorten(&mut volumes, |it| &mut it.name);

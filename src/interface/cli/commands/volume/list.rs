@@ -7,6 +7,7 @@ use swarmr_api_types::volume::{Volume, VolumeCopy};
 use swarmr_client::{api, filters};
 use swarmr_spec::Timestamp;
 
+use crate::commands::volume_names::VolumeNames;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -30,7 +31,11 @@ const COLUMNS: Columns = Columns {
     ],
 };
 
-pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
+pub(super) async fn run(
+    context: &Context,
+    args: &ListArgs,
+    names: &VolumeNames<'_>,
+) -> Result<(), Failure> {
     // The name filter matches any part of a name, so it needs no prefix.
     let all = args.filters.iter().cloned();
     let (mut filter_pairs, others): (Vec<_>, Vec<_>) = all.partition(|(key, _)| key == "name");
@@ -41,6 +46,7 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
         ("filters", &filters),
     ];
     let mut list = context.call(api::volumes::list().query(&query)).await?;
+    list.volumes.retain(|it| names.is_selected(&it.name));
     context
         .scope
         .retain_and_shorten(&mut list.volumes, |it| &mut it.name);

@@ -4,6 +4,7 @@ mod archive;
 mod deleted;
 mod list;
 mod moving;
+mod names;
 mod replicas;
 mod restore;
 mod resume;
@@ -13,6 +14,8 @@ use clap::{Args, Subcommand};
 use swarmr_api_types::volume::CopyStatus;
 use swarmr_client::api;
 
+use super::project::ProjectArgs;
+use super::volume_names::VolumeNames;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -120,7 +123,7 @@ impl VolumeCommand {
             Self::Move(args) => vec![&mut args.volume],
             Self::Bind(args) => vec![&mut args.volume],
             Self::Backup(args) => vec![&mut args.name],
-            Self::Restore(args) => args.name.iter_mut().chain(&mut args.source).collect(),
+            Self::Restore(args) => args.name.iter_mut().collect(),
             Self::Update(args) => vec![&mut args.volume],
             Self::Sync(args) => vec![&mut args.volume],
             Self::Failover(args) => vec![&mut args.volume],
@@ -128,18 +131,18 @@ impl VolumeCommand {
     }
 }
 
-pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
-    match &mut command {
-        VolumeCommand::Restore(args) => args.resolve_short_names(context).await?,
-        VolumeCommand::Undelete(args) => args.resolve_short_name(context).await?,
-        _ => {}
-    }
-    for volume in command.volumes_mut() {
-        *volume = context.scope.qualify_checked(volume)?;
-    }
+pub(crate) async fn run(
+    context: &Context,
+    environment: Option<String>,
+    mut command: VolumeCommand,
+) -> Result<(), Failure> {
+    let project = ProjectArgs { environment };
+    let names = VolumeNames::load(context, &project)?;
+    let has_environment = project.environment.is_some();
+    Box::pin(names::resolve(&mut command, &names, has_environment)).await?;
     match command {
-        VolumeCommand::Ls(args) if args.deleted => deleted::list(context, &args.list).await,
-        VolumeCommand::Ls(args) => list::run(context, &args.list).await,
+        VolumeCommand::Ls(args) if args.deleted => deleted::list(context, &args.list, &names).await,
+        VolumeCommand::Ls(args) => list::run(context, &args.list, &names).await,
         VolumeCommand::Undelete(args) => deleted::undelete(context, &args).await,
         VolumeCommand::Inspect(args) => inspect(context, &args).await,
         VolumeCommand::Rm(args) => remove(context, &args).await,

@@ -11,8 +11,6 @@ use swarmr_client::api;
 use super::archive;
 use super::resume::{self, Restored, ResumeFlags};
 use crate::commands::backup::{self, short_id};
-use crate::commands::project::ProjectArgs;
-use crate::commands::short_names;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::progress::{Line, ProgressRenderer};
@@ -23,8 +21,6 @@ pub(crate) struct RestoreArgs {
     /// Volume name
     #[arg(value_name = "VOLUME", required_unless_present = "lost")]
     pub(super) name: Option<String>,
-    #[command(flatten)]
-    project: ProjectArgs,
     /// Node to restore the volume on [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     pub(super) node: Option<String>,
@@ -36,9 +32,12 @@ pub(crate) struct RestoreArgs {
         conflicts_with_all = ["from", "lost", "source", "time", "id"]
     )]
     pub(super) input: Option<PathBuf>,
+    /// Remove this many folders from the start of each path in the archive; 0 keeps its top folder
+    #[arg(long, value_name = "N", conflicts_with_all = ["from", "lost"])]
+    pub(super) strip_components: Option<u32>,
     /// Restore a backup from this destination instead of a tar archive
     #[arg(long, value_name = "DESTINATION", value_parser = NonEmptyStringValueParser::new())]
-    from: Option<String>,
+    pub(super) from: Option<String>,
     /// Volume whose backup to restore [default: VOLUME]
     #[arg(long, value_name = "VOLUME", requires = "from", value_parser = NonEmptyStringValueParser::new())]
     pub(super) source: Option<String>,
@@ -50,7 +49,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, requires = "from", conflicts_with = "time", value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
     /// Restore every volume whose node was removed or has lost it, on a node that can run its tasks
-    #[arg(long, conflicts_with_all = ["name", "node", "source", "id", "environment"])]
+    #[arg(long, conflicts_with_all = ["name", "node", "source", "id"])]
     lost: bool,
     /// Stop all tasks of the services that use the volume, and start them again afterwards
     #[arg(long)]
@@ -60,31 +59,6 @@ pub(crate) struct RestoreArgs {
     pub(super) force: bool,
     #[command(flatten)]
     resume: ResumeFlags,
-}
-
-impl RestoreArgs {
-    pub(super) async fn resolve_short_names(&mut self, context: &Context) -> Result<(), Failure> {
-        let from = self.from.as_deref();
-        // An archive or another volume's backup may be meant for a new volume of exactly this name.
-        let is_own_backup = from.is_some() && self.source.is_none();
-        if let Some(name) = &mut self.name
-            && (is_own_backup || short_names::has_environment(&self.project))
-        {
-            *name = short_names::volume(context, &self.project, name, from).await?;
-        } else if let Some(name) = &self.name
-            && (self.stop || self.force)
-        {
-            // These flags show that an existing volume is meant.
-            let own = short_names::volume(context, &self.project, name, None).await?;
-            if own != context.scope.qualify_checked(name)? {
-                let message = format!("no such volume: {name}");
-                return Err(Failure::new(Exit::NotFound, message).next(format!(
-                    "This project's volume is {own}. To create {name}, omit --stop and --force."
-                )));
-            }
-        }
-        Ok(())
-    }
 }
 
 pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {

@@ -6,6 +6,7 @@
 
 mod restore;
 mod services;
+mod top_folder;
 
 use std::fmt;
 
@@ -17,6 +18,7 @@ use swarmr_state::objects::volume::{Binding, VolumeAction};
 use swarmr_state::{Feature, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 
+pub use self::top_folder::strip_message;
 use super::change;
 use super::locate::{backup_node, restore_node};
 use super::siblings::check_siblings;
@@ -32,6 +34,8 @@ pub struct RestoreOptions<'a> {
     pub stop: bool,
     /// Replace the content of a volume that is not empty.
     pub force: bool,
+    /// The number of folders to remove from each path, if the user has chosen it.
+    pub strip_components: Option<u32>,
 }
 
 /// One backup or restore.
@@ -185,13 +189,19 @@ impl ArchiveTransfer {
 
     /// Waits until the node accepts the archive.
     pub async fn begin_restore(&mut self, options: RestoreOptions<'_>) -> Result<(), RequestError> {
+        let state = self.api.control.local_state();
+        let strip = strip_message(&state, self.node, options.strip_components)?;
         let request = ArchiveMessage::Restore {
             volume: self.name.clone(),
             stop: self.stops_services,
             force: options.force,
         };
         self.send(&request).await?;
-        self.ready().await.map(drop)
+        self.ready().await?;
+        match strip {
+            Some(message) => self.send(&message).await,
+            None => Ok(()),
+        }
     }
 
     async fn record(&mut self, action: VolumeAction) -> Result<(), RequestError> {

@@ -97,6 +97,7 @@ async fn restore_from(
         node: query.get("node"),
         stop: query.strict_flag("stop")?,
         force: query.strict_flag("force")?,
+        strip_components: strip_components(query)?,
     };
     let mut transfer = ArchiveTransfer::for_restore(api, name, options).await?;
     let restored = async {
@@ -107,6 +108,13 @@ async fn restore_from(
     }
     .await;
     Ok(transfer.end_restore(restored).await?)
+}
+
+fn strip_components(query: &Query) -> Result<Option<u32>, ApiError> {
+    let count = query.get("strip-components").map(str::parse::<u32>);
+    count.transpose().map_err(|_| {
+        ApiError::bad_request("invalid strip-components: expected a number of folders")
+    })
 }
 
 async fn relay(
