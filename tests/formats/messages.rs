@@ -32,8 +32,8 @@ use swarmr_protocol::upgrade::{
     UpgradeOrder, UpgradePhase, UpgradeProgress, UpgradeReport, UpgradeStep,
 };
 use swarmr_protocol::volume::{
-    ArchiveError, ArchiveMessage, HeldVolume, Quiesce, TransferRefusal, TransferReply,
-    TransferRequest, VolumeUser,
+    ArchiveError, ArchiveMessage, CapturePurpose, HeldVolume, Quiesce, SnapshotCost,
+    TransferRefusal, TransferReply, TransferRequest, VolumeUser,
 };
 use swarmr_spec::extension::PortBinding;
 use swarmr_spec::import::{
@@ -774,6 +774,7 @@ fn volume_stream_format_is_compatible_with_releases() {
             volume,
             stop: true,
             force: false,
+            keep_as: None,
         },
         ArchiveMessage::Ready {
             running: vec![text("db.1")],
@@ -788,6 +789,7 @@ fn volume_stream_format_is_compatible_with_releases() {
             backup: text("0a1b2c3d"),
             stop: true,
             force: false,
+            keep_as: None,
         },
         ArchiveMessage::Progress { done: 1, total: 2 },
         ArchiveMessage::CheckTask {
@@ -803,6 +805,41 @@ fn volume_stream_format_is_compatible_with_releases() {
             snapshot_at: Timestamp(1_000),
         },
         ArchiveMessage::StripComponents(1),
+        ArchiveMessage::MeasureSnapshot {
+            volumes: vec![text("rows")],
+        },
+        ArchiveMessage::Measured(SnapshotCost {
+            entries: 3,
+            copied_bytes: 5,
+            room: 7,
+            has_data: true,
+            is_incomplete: true,
+        }),
+        ArchiveMessage::Capture {
+            id: text(super::stack_snapshots::ID),
+            groups: vec![Default::default()],
+            purpose: CapturePurpose::Keep,
+            walks_all: true,
+        },
+        ArchiveMessage::RestoreSnapshot {
+            volume: text("rows"),
+            snapshot: text(super::stack_snapshots::ID),
+            source: text("rows"),
+            stop: true,
+            force: true,
+            keep_as: Some(text("ba9876543210")),
+        },
+        ArchiveMessage::RestoreDeleted {
+            volume: text("rows"),
+            id: text("0123456789ab"),
+            stop: true,
+            force: true,
+            keep_as: None,
+        },
+        ArchiveMessage::SendSnapshot {
+            snapshot: text(super::stack_snapshots::ID),
+            volume: text("rows"),
+        },
     ];
     check_all_variants(&mut group, (source_file, "ArchiveMessage"), &messages);
     group.finish();

@@ -20,6 +20,7 @@ mod releases;
 mod retries;
 mod routing;
 mod samples;
+mod stack_snapshots;
 mod states;
 mod volumes;
 

@@ -195,6 +195,7 @@ fn changes() -> Vec<ProtectionChange> {
             destination: destination(),
             images: images(),
         },
+        ProtectionChange::RecordSnapshot(super::stack_snapshots::snapshot()),
     ]
 }
 
@@ -270,6 +271,7 @@ fn assigned() -> AssignedProtection {
         ..SnapshotGroup::default()
     };
     AssignedProtection {
+        snapshots: Vec::new(),
         replications: vec![AssignedReplication {
             group: group.clone(),
             epoch: 7,

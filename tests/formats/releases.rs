@@ -98,6 +98,7 @@ fn stack_history_formats_are_compatible_with_releases() {
         failure: None,
         was_rolled_back: false,
         is_rotation: false,
+        snapshot: None,
         outcome: Some(ReleaseOutcome {
             status: ReleaseStatus::Failed,
             message: "service shop_web: a task has failed".to_owned(),
@@ -123,6 +124,7 @@ pub(super) fn commit() -> ReleaseStep {
         skipped: [].into(),
         baseline: Baseline::default(),
         is_rotation: true,
+        snapshot: None,
         always_rolls_back: true,
         timeout: Some(Nanos::from_secs(60)),
     })
@@ -240,6 +242,7 @@ fn release_progress_formats_are_compatible_with_releases() {
         failure: Some(failure),
         was_rolled_back: true,
         is_rotation: true,
+        snapshot: None,
     };
     check_sample(&mut group, "Release", &release);
     let completed = ReleasedService {

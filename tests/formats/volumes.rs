@@ -284,6 +284,7 @@ fn volume_record_format_is_compatible_with_releases() {
     let report = DeletedVolumes {
         retained: vec![deleted.clone()],
         evicted: vec![deleted.clone()],
+        snapshot_parts: Vec::new(),
     };
     check_sample(&mut group, "deleted", &report);
     let replica = DeletedVolume {

@@ -28,6 +28,7 @@ pub mod references;
 pub mod releases;
 pub mod request;
 pub mod routes;
+pub mod snapshots;
 pub mod status;
 pub mod volumes;
 pub mod webhooks;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::protection::SnapshotCommand;
 use swarmr_spec::{TaskId, Timestamp};
-use swarmr_state::objects::protection::RepositoryAccess;
+use swarmr_state::objects::protection::{RepositoryAccess, SnapshotGroup};
 use swarmr_state::objects::volume::Pass;
 
 /// Maximum number of archive bytes in one message.
@@ -112,6 +112,10 @@ pub enum ArchiveMessage {
         stop: bool,
         /// Whether to restore even if the volume is not empty.
         force: bool,
+        /// The ID of a kept snapshot, of which the replaced content becomes this volume's part, unless
+        /// it has one. A missing volume is an empty part. Nodes below format level 6 ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        keep_as: Option<String>,
     },
     Ready {
         /// For a backup, the names of some of the running containers that mount the volume.
@@ -129,6 +133,8 @@ pub enum ArchiveMessage {
         backup: String,
         stop: bool,
         force: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        keep_as: Option<String>,
     },
     /// Bytes restored so far. `total` is 0 if it is unknown.
     Progress {
@@ -152,8 +158,76 @@ pub enum ArchiveMessage {
         volumes: Vec<String>,
         snapshot_at: Timestamp,
     },
+    /// Asks what a kept snapshot of these volumes would cost. The node sends `Measured`. This message and
+    /// the following ones are for nodes of format level 6.
+    MeasureSnapshot {
+        volumes: Vec<String>,
+    },
+    Measured(SnapshotCost),
+    /// Captures all groups in one pause. The node sends `Ready` after each of four steps, and waits for
+    /// `Proceed`: it copies while the containers run; catches up; pauses and copies the rest; and
+    /// confirms that it is still paused, resumes and verifies. It then keeps the result, and sends `End`.
+    /// It sends `Progress` while it works.
+    Capture {
+        id: String,
+        groups: Vec<SnapshotGroup>,
+        purpose: CapturePurpose,
+        /// Whether the pause visits all files, and not only those for which a change was reported.
+        walks_all: bool,
+    },
+    /// Like `RestoreBackup`, from this node's part of a kept snapshot, which stays.
+    RestoreSnapshot {
+        volume: String,
+        snapshot: String,
+        /// The volume's name in the snapshot.
+        source: String,
+        stop: bool,
+        force: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        keep_as: Option<String>,
+    },
+    /// Like `RestoreBackup`, from deleted data, which moves back into the volume. If that has happened
+    /// already with the same `keep_as`, it succeeds without a change.
+    RestoreDeleted {
+        volume: String,
+        id: String,
+        stop: bool,
+        force: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        keep_as: Option<String>,
+    },
+    /// Like `Backup`, of this node's part of a kept snapshot.
+    SendSnapshot {
+        snapshot: String,
+        volume: String,
+    },
     /// May precede the first `Data` of a restore: the number of folders to remove from each path.
     StripComponents(u32),
+}
+
+/// What a node does with a capture.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CapturePurpose {
+    /// It keeps it as its part of a stack snapshot.
+    Keep,
+    /// The backup run that names its ID uploads it.
+    Backup,
+}
+
+/// What a kept snapshot of some volumes would cost on their node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SnapshotCost {
+    /// The number of files and directories.
+    pub entries: u64,
+    /// The size of the volumes whose file system has no reflinks.
+    pub copied_bytes: u64,
+    /// How many bytes it may take before the disk is low, if older snapshots are given up.
+    pub room: u64,
+    /// Whether any of the volumes is not empty.
+    pub has_data: bool,
+    /// Whether there were too many files to count in time.
+    pub is_incomplete: bool,
 }
 
 /// How the containers that use a volume are kept from writing during a backup.

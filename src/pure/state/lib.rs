@@ -40,6 +40,7 @@ use self::objects::protection::{Destination, VolumeProtection};
 use self::objects::release::StackHistory;
 use self::objects::release_progress::StagedCommit;
 use self::objects::routing::RouteCertificates;
+use self::objects::stack_snapshot::KeptSnapshots;
 use self::objects::standalone::NodeAttachments;
 use self::objects::tunnel::UsedAddresses;
 use self::objects::volume::{Volume, VolumeMove};
@@ -129,6 +130,8 @@ pub struct State {
     releases: Table<String, StackHistory>,
     /// Keyed by the stack's name.
     drills: Table<String, Drill>,
+    /// Keyed by the stack's name.
+    stack_snapshots: Table<String, KeptSnapshots>,
     staged_commits: Table<OperationId, StagedCommit>,
     certificates: RouteCertificates,
     /// Keyed by name.

@@ -236,6 +236,7 @@ impl Attempt<'_> {
             backup: backup.id.clone(),
             stop: false,
             force: false,
+            keep_as: None,
         };
         let mut stream = NodeStream::open(self.control, node, &request).await?;
         let ArchiveMessage::Ready { .. } = stream.receive().await? else {

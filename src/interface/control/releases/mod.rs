@@ -381,6 +381,7 @@ impl<'a> Planner<'a> {
                 always_rolls_back: self.options.always_roll_back,
                 timeout: self.options.timeout,
                 is_rotation: false,
+                snapshot: None,
             },
         }
     }

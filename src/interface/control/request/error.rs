@@ -9,6 +9,7 @@ use super::WriteError;
 use super::caller::Forbidden;
 use crate::admission::AdmissionError;
 use crate::backups::BackupErrorKind;
+use crate::snapshots::SnapshotError;
 
 /// The reason why a request failed. Its text is the complete message for the client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -76,6 +77,12 @@ impl From<AdmissionError> for RequestError {
 impl From<Rejected> for RequestError {
     fn from(error: Rejected) -> Self {
         Self::Write(error.into())
+    }
+}
+
+impl From<SnapshotError> for RequestError {
+    fn from(error: SnapshotError) -> Self {
+        Self::Conflict(format!("cannot take a snapshot: {error}"))
     }
 }
 

@@ -162,6 +162,7 @@ pub async fn begin_restore(
         backup: backup.id.clone(),
         stop: transfer.stops_services,
         force: request.force,
+        keep_as: None,
     };
     transfer.send(&begin).await?;
     transfer.ready().await?;

@@ -41,6 +41,7 @@ mod selector_services;
 mod service_actions;
 mod service_checks;
 mod services;
+mod stack_snapshots;
 mod standalone;
 mod task_actions;
 mod tasks;

@@ -7,6 +7,7 @@ use swarmr_spec::Role;
 use crate::command::{Change, Op, ReleaseStep, ReleaseVerdict, ServiceAction};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
+use crate::objects::protection::ProtectionChange;
 use crate::objects::rejected::Rejected;
 use crate::store::find::Named as _;
 use crate::{Feature, State};
@@ -169,6 +170,11 @@ impl Op {
             Self::ChangeProtection(change) if change.is_operator_backup() => {
                 Feature::OperatorBackups.level()
             }
+            Self::ChangeProtection(change)
+                if matches!(**change, ProtectionChange::RecordSnapshot(_)) =>
+            {
+                Feature::StackSnapshots.level()
+            }
             Self::UpdateCluster { .. }
             | Self::AddNode(_)
             | Self::UpdateNode { .. }
@@ -242,6 +248,7 @@ impl ReleaseStep {
     fn needs(&self) -> ClusterVersion {
         let oldest = ClusterVersion::OLDEST_LIVE;
         match self {
+            Self::Commit(commit) if commit.snapshot.is_some() => Feature::StackSnapshots.level(),
             Self::Commit(commit) if commit.skipped.is_empty() => {
                 commit.effects.iter().map(Op::needs).fold(oldest, Ord::max)
             }

@@ -44,6 +44,7 @@ impl State {
             network_policies: filtered(&self.network_policies, |it| owns(it.name())),
             drills: filtered(&self.drills, |it| owns(&format!("{}_", it.stack))),
             releases: filtered(&self.releases, |it| owns(&format!("{}_", it.stack))),
+            stack_snapshots: filtered(&self.stack_snapshots, |it| owns(&format!("{}_", it.stack))),
             secrets: filtered_files(&self.secrets, owns),
             configs: filtered_files(&self.configs, owns),
             volumes: filtered(&self.volumes, |it| owns(&it.name)),
@@ -184,6 +185,10 @@ impl State {
         for list in [&mut deleted.retained, &mut deleted.evicted] {
             list.retain(|it| owns(&it.name) && self.is_in_original_namespace(it));
         }
+        deleted.snapshot_parts.retain(|part| {
+            let mut stacks = self.stack_snapshots.keys();
+            owns(&part.volume) && stacks.any(|it| self.stack_snapshot(it, &part.snapshot).is_some())
+        });
         node.blocked_networks
             .retain(|id, _| self.any_network(*id).is_some());
         node.description.condition = self.restricted_condition(&node.description.condition);

@@ -199,6 +199,9 @@ impl State {
         self.services.remove(&id);
         self.service_names.remove(&service.spec.name);
         self.forget_removed_stack(&service.spec.labels);
+        if let Some(stack) = service.spec.stack() {
+            self.retire_snapshots(index, at, stack);
+        }
         self.index_service(id, Some(&service));
         self.anti_affinity_services.remove(&id);
         self.index_dependencies(id, Some(&service.spec));

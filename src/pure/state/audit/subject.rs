@@ -102,6 +102,7 @@ impl Subject {
             | ProtectionChange::BackupRestored { .. }
             | ProtectionChange::Report { .. }
             | ProtectionChange::ContentReplaced { .. }
+            | ProtectionChange::RecordSnapshot(_)
             | ProtectionChange::Plan(_) => return Self::new("manage", &"", ""),
         };
         Self::new(action, &"", name.as_str())

@@ -61,6 +61,9 @@ pub struct ReleaseCommit {
     /// Whether it only replaces the content of a secret or config. A secret's former value is revoked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rotation: bool,
+    /// The ID of the stack snapshot that was taken just before it. From format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<String>,
 }
 
 /// The result of a deployment, or of its rollback.

@@ -3,3 +3,4 @@
 
 pub mod convergence;
 mod release;
+pub mod snapshot;

@@ -83,6 +83,10 @@ features! {
             until_then: "Only the volumes of one task share an instant, and each backup reads the whole volume.";
         /// A node writes the archive of a volume that is in use from a snapshot.
         ArchiveSnapshots;
+        StackSnapshots =>
+            "[Snapshots of stacks](backups.md#snapshots), and one before a release",
+            nodes: "Those that have the stack's volumes",
+            until_then: "A release's plan says that it takes none.";
         /// Access to a container has its own kind of audit record.
         AccessRecords;
         AdoptedVolumes =>

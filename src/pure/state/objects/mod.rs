@@ -44,6 +44,7 @@ pub mod routing;
 pub mod scaling;
 pub mod selector;
 pub mod service;
+pub mod stack_snapshot;
 pub mod standalone;
 pub mod task;
 mod task_detail;

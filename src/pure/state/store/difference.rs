@@ -145,6 +145,7 @@ impl State {
             && self.destinations.ptr_eq(&other.destinations)
             && self.releases.ptr_eq(&other.releases)
             && self.drills.ptr_eq(&other.drills)
+            && self.stack_snapshots.ptr_eq(&other.stack_snapshots)
             && self.namespaces.ptr_eq(&other.namespaces)
             && self.selector_services.ptr_eq(&other.selector_services)
             && self.network_policies.ptr_eq(&other.network_policies)

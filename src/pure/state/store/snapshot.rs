@@ -31,6 +31,7 @@ use crate::objects::routing::{
 };
 use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
+use crate::objects::stack_snapshot::KeptSnapshots;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::user::{Session, User};
@@ -114,6 +115,8 @@ struct Stored {
     drills: Vec<Arc<Drill>>,
     #[serde(default, skip_serializing_if = "is_default")]
     history: History,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stack_snapshots: Vec<Arc<KeptSnapshots>>,
 }
 
 impl State {
@@ -164,6 +167,7 @@ impl State {
             destinations: self.destinations.values().cloned().collect(),
             protections: self.protections.values().cloned().collect(),
             drills: self.drills.values().cloned().collect(),
+            stack_snapshots: self.stack_snapshots.values().cloned().collect(),
             releases: self.releases.values().cloned().collect(),
             staged_commits: self.staged_commits.clone().into_iter().collect(),
         };
@@ -218,6 +222,7 @@ impl State {
             destinations: table(stored.destinations, |it| it.name.clone()),
             protections: table(stored.protections, |it| it.name.clone()),
             drills: table(stored.drills, |it| it.stack.clone()),
+            stack_snapshots: table(stored.stack_snapshots, |it| it.stack.clone()),
             releases: table(stored.releases, |it| it.stack.clone()),
             staged_commits: stored.staged_commits.into_iter().collect(),
             ..Self::default()

@@ -195,6 +195,7 @@ impl ArchiveTransfer {
             volume: self.name.clone(),
             stop: self.stops_services,
             force: options.force,
+            keep_as: None,
         };
         self.send(&request).await?;
         self.ready().await?;

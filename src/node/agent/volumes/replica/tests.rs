@@ -519,7 +519,7 @@ impl Pair {
         node.volumes.assign_protection(&AssignedProtection {
             replications: vec![self.replication.clone()],
             replicas: replicas.into(),
-            backups: Vec::new(),
+            ..AssignedProtection::default()
         });
     }
 

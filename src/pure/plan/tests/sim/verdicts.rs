@@ -83,6 +83,7 @@ fn release(world: &mut World, words: &str, behaviour: Image, is_running: bool) -
         always_rolls_back: true,
         timeout: None,
         is_rotation: false,
+        snapshot: None,
     };
     let reply = world.propose(ReleaseStep::Commit(commit).into());
     assert!(matches!(reply, Reply::Written { .. }), "{reply:?}");

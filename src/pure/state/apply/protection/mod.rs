@@ -126,6 +126,7 @@ impl State {
                 }
             }
             ProtectionChange::Drill { stack, step } => self.change_drill(index, at, stack, step)?,
+            ProtectionChange::RecordSnapshot(snapshot) => self.record_snapshot(index, at, snapshot),
             ProtectionChange::Plan(changes) => {
                 for change in changes {
                     self.apply_planned_protection(index, at, change);

@@ -119,6 +119,7 @@ impl State {
             meta: Meta::new(index, at),
             author: commit.author.clone(),
             is_rotation: commit.is_rotation,
+            snapshot: commit.snapshot.clone(),
             progress: Some(Arc::new(progress)),
             ..next.capture_release(stack, commit.origin.clone())?
         };

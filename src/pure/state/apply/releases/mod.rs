@@ -130,6 +130,7 @@ impl State {
             failure: None,
             was_rolled_back: false,
             is_rotation: false,
+            snapshot: None,
         })
     }
 
@@ -143,7 +144,13 @@ impl State {
                 let status = release.outcome.as_ref().map(|it| it.status);
                 status == Some(ReleaseStatus::Succeeded)
             });
-            releases.remove(usize::from(last_success == Some(0)));
+            // So do those that a snapshot would bring back.
+            let snapshots = self.stack_snapshots(&stack);
+            let oldest = (0..releases.len()).find(|position| {
+                let number = Some(releases[*position].number);
+                last_success != Some(*position) && snapshots.iter().all(|it| it.release != number)
+            });
+            releases.remove(oldest.unwrap_or(0));
         }
         self.releases
             .insert(stack.clone(), Arc::new(StackHistory { stack, releases }));
@@ -212,6 +219,7 @@ impl State {
                 .any(|it| has_stack_label(&it.spec.labels, stack))
         {
             self.releases.remove(stack);
+            self.forget_snapshot_releases(stack);
         }
     }
 }

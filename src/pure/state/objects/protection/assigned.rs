@@ -9,6 +9,7 @@ use swarmr_spec::protection::{Retention, SnapshotCommand};
 use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{BackupContext, BackupRun, RepositoryAccess, VolumeProtection};
+use crate::objects::stack_snapshot::AssignedSnapshot;
 use crate::objects::volume::{AssignedImage, images_of};
 use crate::{ServiceFeature, State};
 
@@ -23,6 +24,9 @@ pub struct AssignedProtection {
     pub replicas: Vec<AssignedReplica>,
     /// The backup runs that are due.
     pub backups: Vec<AssignedBackup>,
+    /// The stack snapshots that this node keeps. It deletes the parts of all others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub snapshots: Vec<AssignedSnapshot>,
 }
 
 /// The replication of one group to one node. Both nodes are assigned it.
@@ -98,11 +102,15 @@ pub(crate) struct ProtectionIndex {
     services: Vec<ServiceId>,
     /// The services that would follow each replicated volume in a failover.
     followers: BTreeMap<String, BTreeSet<ServiceId>>,
+    snapshots: BTreeMap<NodeId, Vec<AssignedSnapshot>>,
 }
 
 impl State {
     pub(crate) fn protection_index(&self) -> ProtectionIndex {
-        let mut index = ProtectionIndex::default();
+        let mut index = ProtectionIndex {
+            snapshots: self.assigned_snapshots(),
+            ..ProtectionIndex::default()
+        };
         if self.protections.is_empty() {
             return index;
         }
@@ -152,7 +160,10 @@ impl State {
         node: NodeId,
         index: &ProtectionIndex,
     ) -> AssignedProtection {
-        let mut assigned = AssignedProtection::default();
+        let mut assigned = AssignedProtection {
+            snapshots: index.snapshots.get(&node).cloned().unwrap_or_default(),
+            ..AssignedProtection::default()
+        };
         let names = index.volumes.get(&node).into_iter().flatten();
         for record in names
             .filter_map(|name| self.protection(name))

@@ -12,6 +12,7 @@ use swarmr_spec::{Nanos, NodeId, Timestamp};
 use super::ImageBackups;
 use crate::State;
 use crate::objects::drill::DrillStep;
+use crate::objects::stack_snapshot::StackSnapshot;
 
 /// The content of [`crate::Op::ChangeProtection`]. Each request replies with its log index as the
 /// version, which is also the ID of the backup run that it starts.
@@ -111,6 +112,8 @@ pub enum ProtectionChange {
     },
     /// The planner's changes. Each is skipped if it is stale.
     Plan(Vec<PlannedProtection>),
+    /// Records a snapshot whose parts the nodes have. From format level 6.
+    RecordSnapshot(StackSnapshot),
 }
 
 /// A change of one of a volume's own settings.
@@ -254,7 +257,7 @@ impl ProtectionChange {
         )
     }
 
-    /// Returns whether only the leader proposes it.
+    /// Returns whether only a manager's daemon proposes it.
     pub const fn is_internal(&self) -> bool {
         if let Self::Drill { step, .. } = self {
             return !matches!(step, DrillStep::Request);
@@ -265,6 +268,7 @@ impl ProtectionChange {
                 | Self::ReportClusterBackup { .. }
                 | Self::ReportImages { .. }
                 | Self::Report { .. }
+                | Self::RecordSnapshot(_)
                 | Self::Plan(_)
         )
     }

@@ -7,6 +7,7 @@ use swarmr_spec::{NodeId, Timestamp};
 
 use super::CopyRecord;
 use crate::objects::namespace::prefix_of;
+use crate::objects::stack_snapshot::SnapshotPart;
 use crate::{Feature, State};
 
 /// Data that a node has set aside instead of deleting or overwriting it.
@@ -53,6 +54,9 @@ pub struct DeletedVolumes {
     pub retained: Vec<DeletedVolume>,
     /// The latest ones that were purged early because the disk was low, oldest first.
     pub evicted: Vec<DeletedVolume>,
+    /// The parts of stack snapshots, which the node keeps in the same place.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub snapshot_parts: Vec<SnapshotPart>,
 }
 
 impl State {

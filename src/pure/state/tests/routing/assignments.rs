@@ -315,6 +315,7 @@ fn begin_release(log: &mut Log, effects: Vec<Op>, removals: Vec<StackObject>) {
         always_rolls_back: false,
         timeout: None,
         is_rotation: false,
+        snapshot: None,
     };
     accepted(log.apply(ReleaseStep::Commit(commit).into()));
 }

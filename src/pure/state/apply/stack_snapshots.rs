@@ -1,0 +1,67 @@
+//! Records the snapshots of stacks, and drops the oldest.
+
+use std::sync::Arc;
+
+use swarmr_spec::Timestamp;
+
+use crate::State;
+use crate::objects::stack_snapshot::{KEPT_SNAPSHOTS, KeptSnapshots, StackSnapshot};
+
+impl State {
+    /// Repeating it has no effect.
+    pub(super) fn record_snapshot(&mut self, index: u64, at: Timestamp, snapshot: StackSnapshot) {
+        let stack = snapshot.stack.clone();
+        if self.stack_snapshot(&stack, &snapshot.id).is_some() {
+            return;
+        }
+        let mut snapshots = self.stack_snapshots(&stack).to_vec();
+        snapshots.push(snapshot);
+        while snapshots.len() > KEPT_SNAPSHOTS {
+            snapshots.remove(0);
+        }
+        let kept = KeptSnapshots {
+            namespace: self.stack_namespace(&stack),
+            stack: stack.clone(),
+            // A first release may fail to create any service.
+            removed_at: Some(at),
+            snapshots,
+        };
+        self.drop_expired_snapshots(at);
+        self.stack_snapshots.insert(stack, Arc::new(kept));
+        self.touched.mark_all_assignments(index);
+    }
+
+    /// Starts the retention of a stack's snapshots if it has lost its last service.
+    pub(super) fn retire_snapshots(&mut self, index: u64, at: Timestamp, stack: &str) {
+        if self.stack_snapshots.contains_key(stack)
+            && self.stack_services(stack).next().is_none()
+            && let Some(kept) = self.stack_snapshots.get_mut(stack)
+        {
+            Arc::make_mut(kept).removed_at = Some(at);
+            self.touched.mark_all_assignments(index);
+        }
+    }
+
+    /// Unlinks a stack's snapshots from a history that has ended, because its numbers start again.
+    pub(super) fn forget_snapshot_releases(&mut self, stack: &str) {
+        if let Some(kept) = self.stack_snapshots.get_mut(stack) {
+            for snapshot in &mut Arc::make_mut(kept).snapshots {
+                snapshot.release = None;
+            }
+        }
+    }
+
+    /// Nodes delete the parts by themselves, so this only has to bound the records.
+    fn drop_expired_snapshots(&mut self, at: Timestamp) {
+        let Some(retention) = self.cluster().map(|it| it.spec.volume_retention()) else {
+            return;
+        };
+        let expired = self.stack_snapshots.values().filter(|kept| {
+            let removed_at = self.stack_removed_at(kept);
+            removed_at.is_some_and(|removed_at| at - removed_at >= retention)
+        });
+        for stack in Vec::from_iter(expired.map(|kept| kept.stack.clone())) {
+            self.stack_snapshots.remove(&stack);
+        }
+    }
+}

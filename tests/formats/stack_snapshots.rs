@@ -1,0 +1,60 @@
+//! Samples of the snapshots of stacks, from level 6 on.
+
+use golden::{Form, Group};
+use swarmr_spec::Timestamp;
+use swarmr_state::objects::stack_snapshot::{
+    AssignedSnapshot, KeptSnapshots, SnapshotCause, SnapshotPart, StackSnapshot,
+};
+use swarmr_state::objects::volume::NamespaceIdentity;
+
+use super::samples::node;
+use super::{check_all_variants, check_sample};
+
+pub(super) const ID: &str = "0123456789ab";
+
+pub(super) fn snapshot() -> StackSnapshot {
+    StackSnapshot {
+        id: ID.to_owned(),
+        stack: "shop".to_owned(),
+        taken_at: Timestamp(1_000),
+        cause: SnapshotCause::BeforeRelease,
+        release: Some(2),
+        volumes: [("shop_rows".to_owned(), node(1))].into(),
+    }
+}
+
+#[test]
+fn stack_snapshot_formats_are_compatible_with_releases() {
+    const CODE: &str = "state/objects/stack_snapshot.rs";
+    let mut group = Group::open("stack-snapshots", Form::Named);
+    let causes = [
+        SnapshotCause::BeforeRelease,
+        SnapshotCause::Replaced,
+        SnapshotCause::Requested,
+    ];
+    check_all_variants(&mut group, (CODE, "SnapshotCause"), &causes);
+    let kept = KeptSnapshots {
+        stack: "shop".to_owned(),
+        namespace: NamespaceIdentity {
+            name: "default".to_owned(),
+            created_at: None,
+        },
+        removed_at: Some(Timestamp(2_000)),
+        snapshots: vec![snapshot()],
+    };
+    check_sample(&mut group, "kept", &kept);
+    let part = SnapshotPart {
+        snapshot: ID.to_owned(),
+        volume: "shop_rows".to_owned(),
+        size: Some(5),
+    };
+    check_sample(&mut group, "part", &part);
+    let assigned = AssignedSnapshot {
+        id: ID.to_owned(),
+        is_in_use: true,
+        is_recorded: true,
+        removed_at: Some(Timestamp(2_000)),
+    };
+    check_sample(&mut group, "assigned", &assigned);
+    group.finish();
+}
