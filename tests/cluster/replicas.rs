@@ -282,6 +282,10 @@ fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
             ("truncate --size 1", "4 of its bytes"),
             ("printf FIRST | tee", "files of rows have changed"),
             ("chown 999", "files of rows have changed"),
+            (
+                r#"rot() { for f; do t=$(stat -c %y $f); printf FIRST >$f; touch -d "$t" $f; done; }; rot"#,
+                "the content of ./first",
+            ),
         ] {
             pair.sync("rows")?;
             pair.sh(&format!("{damage} {file}"))?;

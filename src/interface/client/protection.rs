@@ -21,6 +21,8 @@ use crate::{Client, ClientError, api};
 /// The least deadline of a request for which the daemon runs restic. It exceeds the daemon's own,
 /// whose error gives the reason.
 const RESTIC_DEADLINE: Duration = Duration::from_secs(900);
+/// The least deadline of a request for which a node reads a whole replica. It exceeds the daemon's own too.
+const VERIFICATION_DEADLINE: Duration = Duration::from_secs(3700);
 
 impl Client {
     /// Lists the places that tasks write to and the built images, with their last backups and replicas.
@@ -109,7 +111,7 @@ impl Client {
     ) -> Result<FailoverPlan, ClientError> {
         let query = [("node", node.unwrap_or_default()), ("force", flag(force))];
         let request = api::volumes::plan_failover(volume).query(&query);
-        self.call(request).await
+        self.with_verification_deadline().call(request).await
     }
 
     /// Starts the failover of `plan`. It is refused if it would lose more than the plan states.
@@ -127,7 +129,7 @@ impl Client {
             ("force", flag(force)),
         ];
         let request = api::volumes::fail_over(volume).query(&query);
-        self.call(request).await
+        self.with_verification_deadline().call(request).await
     }
 
     /// Starts a backup of a volume to the destination in its policy.
@@ -193,6 +195,12 @@ impl Client {
                 }
             }
         }
+    }
+
+    /// Returns a client for the requests that plan or start a failover.
+    #[must_use]
+    pub fn with_verification_deadline(&self) -> Self {
+        self.with_deadline(self.deadline.max(VERIFICATION_DEADLINE))
     }
 
     fn with_restic_deadline(&self) -> Self {

@@ -42,7 +42,7 @@ pub(super) type Blocks = Vec<(u64, Hash)>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hashing {
     /// Random, so that the writers of the data cannot prepare colliding blocks.
-    seed: u64,
+    pub(super) seed: u64,
     pub(super) block_bytes: u64,
 }
 

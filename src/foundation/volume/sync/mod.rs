@@ -5,6 +5,7 @@
 //! flushes it to disk. Between rounds, both sides keep an index with block hashes. The index is
 //! only a cache: a new `Source` or `Target` continues from whatever is on disk.
 
+mod checksums;
 mod extents;
 mod flush;
 mod index;
@@ -18,6 +19,7 @@ mod source;
 mod target;
 pub(crate) mod wire;
 
+pub use checksums::{find_damaged_file, tree_stamp};
 pub use mirror::{Mirror, MirrorOptions, Preparation, has_reflinks, mirror};
 pub use source::{Round, Source};
 pub use target::{Progress, Summary, Target};

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustix::fs::OFlags;
 
+use super::checksums;
 use super::flush::Unflushed;
 use super::index::{BLOCKS_PER_MESSAGE, BlockReader, Hash, Hashing, Index, Record};
 use super::mirror::Mirror;
@@ -70,6 +71,12 @@ impl Target {
             }
         }
         size
+    }
+
+    /// Returns the checksums of the files after the last round, for
+    /// [`find_damaged_file`](super::find_damaged_file). It reads none of them.
+    pub fn checksums(&self) -> Option<Vec<u8>> {
+        Some(checksums::encode(&self.index, self.hashing?))
     }
 
     /// Takes the hashes of the files whose blocks `mirror` has just shared from the tree of `other`

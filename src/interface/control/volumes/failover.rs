@@ -7,14 +7,17 @@ use swarmr_protocol::volume::{ArchiveError, ArchiveMessage};
 use swarmr_spec::NodeId;
 use swarmr_state::State;
 use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::{operation, refused};
 use crate::compute;
 use crate::request::{RequestContext, RequestError};
 
-/// It leaves time for the failover itself within a client's deadline.
-const REPLICA_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+/// Deadline for each message of a holder, which sends one every few seconds while it reads a replica. It
+/// leaves time for the failover itself within the deadline of any client.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a request waits for a holder that is still reading. It is below the deadline of our own client.
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Returns the failover to the requested node, or else to the newest intact replica on whose node the
 /// scheduler would run the tasks. `state` is unrestricted.
@@ -34,11 +37,10 @@ pub async fn choose_replica(
         snapshot_at: first.snapshot_at,
         force,
     }))?;
-    let deadline = Instant::now() + REPLICA_CHECK_TIMEOUT;
     let check = async |plan: &FailoverPlan| {
         let placed = compute::dry_run(|| api.control.check_failover(state, plan)).await;
         placed.map_err(|rejection| api.conceal_rejection(rejection))?;
-        check_replica(api, state, name, plan, deadline).await
+        check_replica(api, state, name, plan).await
     };
     let Err(refusal) = check(&first).await else {
         return Ok(first);
@@ -66,19 +68,35 @@ async fn check_replica(
     state: &State,
     name: &str,
     plan: &FailoverPlan,
-    deadline: Instant,
 ) -> Result<(), RequestError> {
     let request = ArchiveMessage::CheckReplica {
         volumes: plan.volumes.clone(),
         snapshot_at: plan.snapshot_at,
     };
     let exchange = async {
-        let mut stream = api.control.reach_volumes(plan.to).await.ok()?;
-        framing::send(&mut stream, &request).await.ok()?;
-        framing::receive(&mut stream).await.ok()
+        let connect = async {
+            let mut stream = api.control.reach_volumes(plan.to).await.ok()?;
+            framing::send(&mut stream, &request).await.ok()?;
+            Some(stream)
+        };
+        let mut stream = timeout(REPLY_TIMEOUT, connect).await.ok()??;
+        loop {
+            let reply = framing::receive::<ArchiveMessage>(&mut stream);
+            match timeout(REPLY_TIMEOUT, reply).await.ok()?.ok()? {
+                ArchiveMessage::Progress { .. } => {}
+                ArchiveMessage::Error(ArchiveError::Conflict(reason)) => return Some(reason),
+                _ => return None,
+            }
+        }
     };
-    let reply = timeout_at(deadline, exchange).await;
-    let Ok(Some(ArchiveMessage::Error(ArchiveError::Conflict(reason)))) = reply else {
+    let Ok(damage) = timeout(VERIFICATION_TIMEOUT, exchange).await else {
+        let problem = format!(
+            "node {} is still verifying its replica. That goes on, so repeat the request",
+            state.volume_host(name, plan.to)
+        );
+        return Err(refused(name, problem).into());
+    };
+    let Some(reason) = damage else {
         return Ok(());
     };
     let problem = format!(

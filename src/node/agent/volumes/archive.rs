@@ -129,7 +129,7 @@ impl Volumes {
                 ArchiveMessage::CheckReplica {
                     volumes,
                     snapshot_at,
-                } => self.check_replica(&volumes, snapshot_at).await,
+                } => self.check_replica(&volumes, snapshot_at, &manager).await,
                 _ => return Err(out_of_order()),
             };
             let last = result.map_or_else(ArchiveMessage::Error, |()| ArchiveMessage::End);

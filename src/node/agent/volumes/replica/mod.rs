@@ -2,8 +2,8 @@
 //!
 //! `pull` on the holder receives each snapshot from `serve` on the volumes' node into a `spare` tree,
 //! and adds it to the `store` as a generation. After a failover, `promote` turns a generation into the volumes.
-//! `damage` checks it first. `retention` retires the generations that are no longer needed, and `images` fetches what the tasks
-//! would need here.
+//! `damage` checks it first, with the `verification` of its content. `retention` retires the generations that are no
+//! longer needed, and `images` fetches what the tasks would need here.
 
 mod damage;
 mod images;
@@ -16,6 +16,7 @@ mod spare;
 mod store;
 #[cfg(test)]
 mod tests;
+mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -100,6 +101,10 @@ enum ReplicaError {
         tree = .0.tree.display()
     )]
     Damaged(Damage),
+    #[error("the replica's files are still being verified")]
+    Verifying,
+    #[error("the files of {0} could not be verified; this node's log has the reason")]
+    Unverified(String),
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]
@@ -160,8 +165,9 @@ pub(super) struct Replicas {
     senders: serve::Senders,
     /// Why the last attempt to promote each volume failed. Set after every attempt.
     promotion_errors: watch::Sender<BTreeMap<String, String>>,
-    /// Wakes the retention after a round.
-    store_changed: Notify,
+    verifications: verification::Verifications,
+    /// Wakes the retention after a round, and a promotion after its verification.
+    store_changed: Arc<Notify>,
     garbage_added: Notify,
 }
 
@@ -199,6 +205,7 @@ impl Volumes {
         };
         self.replicas.holder.retain(&desired);
         self.replicas.senders.retain(&desired);
+        self.replicas.verifications.retain(&desired);
         self.replicas.desired.send_if_modified(|known| {
             let is_changed = known.as_deref() != Some(&desired);
             if is_changed {

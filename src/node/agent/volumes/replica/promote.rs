@@ -14,13 +14,14 @@ use swarmr_spec::Timestamp;
 use swarmr_state::objects::volume::CopyRecord;
 use tokio::time::{Instant, timeout_at};
 
-use super::damage::find_damage;
 use super::store::{Generation, Store, promotable, rename_durably};
 use super::{CopyError, DesiredReplicas, ReplicaError, Volumes, on_blocking_thread};
 use crate::volumes::{Purpose, data_directory};
 
 /// How long a task waits for a promotion before it reports that as its reason.
 const TASK_WAIT: Duration = Duration::from_secs(1);
+/// How long a promotion waits for a verification before the others get their turn.
+const VERIFICATION_WAIT: Duration = Duration::from_secs(2);
 
 /// The volumes of one failover.
 #[derive(Debug, Clone)]
@@ -119,11 +120,13 @@ impl Volumes {
     pub(super) async fn promote_all(&self, desired: &DesiredReplicas) {
         let mut errors = BTreeMap::new();
         for promotion in Promotion::all(desired) {
-            if let Err(error) = self.promote(&promotion).await {
-                for volume in promotion.volumes.into_keys() {
-                    tracing::warn!(volume, %error, "cannot promote a replica");
-                    errors.insert(volume, error.to_string());
-                }
+            let error = match self.promote(&promotion).await {
+                Ok(()) | Err(ReplicaError::Verifying) => continue,
+                Err(error) => error,
+            };
+            for volume in promotion.volumes.into_keys() {
+                tracing::warn!(volume, %error, "cannot promote a replica");
+                errors.insert(volume, error.to_string());
             }
         }
         self.replicas.promotion_errors.send_replace(errors);
@@ -150,7 +153,10 @@ impl Volumes {
             ReplicaError::NoGeneration(promotion.snapshot_at)
         })?;
         for name in &pending {
-            if let Some(damage) = find_damage(&generation, name).await? {
+            if let Some(damage) = self
+                .find_damage(&generation, name, VERIFICATION_WAIT)
+                .await?
+            {
                 return Err(ReplicaError::Damaged(damage));
             }
         }

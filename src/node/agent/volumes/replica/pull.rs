@@ -50,6 +50,8 @@ pub(super) struct Holder {
     /// A round locks the spares of its volumes until its last thread has ended, so a cancelled round
     /// cannot write to a tree that its successor has verified.
     spares: parking_lot::Mutex<BTreeMap<String, Arc<Mutex<Spare>>>>,
+    /// The volumes in whose replica a damaged file was found since their last round.
+    damaged: parking_lot::Mutex<BTreeSet<String>>,
     pub(super) rounds: Semaphore,
 }
 
@@ -57,6 +59,7 @@ impl Default for Holder {
     fn default() -> Self {
         Self {
             spares: parking_lot::Mutex::default(),
+            damaged: parking_lot::Mutex::default(),
             rounds: Semaphore::new(ROUNDS_MAX),
         }
     }
@@ -66,12 +69,28 @@ impl Holder {
     pub(super) fn retain(&self, desired: &DesiredReplicas) {
         let mut spares = self.spares.lock();
         spares.retain(|volume, spare| desired.receives(volume) || Arc::strong_count(spare) > 1);
+        self.damaged
+            .lock()
+            .retain(|volume| desired.receives(volume));
+    }
+
+    /// Makes the next round read all files of a volume's replica, and so repair them.
+    pub(super) fn note_damage(&self, volume: &str) {
+        self.damaged.lock().insert(volume.to_owned());
     }
 
     async fn lock_spare(&self, volume: &str) -> OwnedMutexGuard<Spare> {
-        let volume = volume.to_owned();
-        let spare = self.spares.lock().entry(volume).or_default().clone();
-        spare.lock_owned().await
+        let spare = self
+            .spares
+            .lock()
+            .entry(volume.to_owned())
+            .or_default()
+            .clone();
+        let mut spare = spare.lock_owned().await;
+        if self.damaged.lock().remove(volume) {
+            *spare = Spare::default();
+        }
+        spare
     }
 }
 
@@ -384,6 +403,7 @@ impl Puller {
                 };
                 bytes += received.bytes;
                 sizes.insert(name.clone(), received.size);
+                tree.checksums = received.checksums;
             }
             Ok((receivers, bytes, sizes))
         });

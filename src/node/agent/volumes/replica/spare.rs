@@ -10,7 +10,7 @@ use swarmr_volume::sync::{Mirror, Target};
 use swarmr_volume::{Error, Result, TreeSize};
 
 use super::SCRUB_PERIOD;
-use super::store::SpareTree;
+use super::store::{SpareTree, read_checksums};
 use crate::node::disk::Disk;
 use crate::volumes::blocking::Waiter;
 
@@ -37,6 +37,7 @@ pub(super) struct Received {
     pub(super) bytes: u64,
     /// The size of the whole tree.
     pub(super) size: TreeSize,
+    pub(super) checksums: Option<Vec<u8>>,
 }
 
 impl Default for Spare {
@@ -85,6 +86,7 @@ impl Spare {
         Ok(Received {
             bytes: summary.bytes,
             size: target.size(),
+            checksums: target.checksums(),
         })
     }
 
@@ -99,6 +101,7 @@ impl Spare {
         Ok(Received {
             bytes: 0,
             size: swarmr_volume::tree_size(&tree.path)?,
+            checksums: read_checksums(base).map_err(Error::Stream)?,
         })
     }
 

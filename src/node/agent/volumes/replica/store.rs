@@ -4,6 +4,7 @@
 //! |---------------------------------------|------------------------------------------------|
 //! | `generations/SEQUENCE/manifest.json`  | the description of one snapshot                |
 //! | `generations/SEQUENCE/volumes/NAME`   | one volume's tree, which is never changed      |
+//! | `generations/SEQUENCE/checksums/NAME` | the checksums of its files                     |
 //! | `spare/NAME`                          | the tree that the next round changes           |
 //! | `incoming`                            | a generation that is being assembled           |
 //! | `garbage/ID`                          | trees whose files have yet to be deleted       |
@@ -34,6 +35,7 @@ const INCOMING: &str = "incoming";
 const GARBAGE: &str = "garbage";
 const MANIFEST: &str = "manifest.json";
 const VOLUMES: &str = "volumes";
+const CHECKSUMS: &str = "checksums";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -152,6 +154,8 @@ pub(super) struct SpareTree {
     inode: u64,
     /// The volume's tree in the newest generation.
     pub(super) base: Option<PathBuf>,
+    /// The checksums of its files, once a round has verified it.
+    pub(super) checksums: Option<Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -259,6 +263,7 @@ impl Store {
             base: generations
                 .iter()
                 .find_map(|it| it.trees.get(volume).cloned()),
+            checksums: None,
         })
     }
 
@@ -292,12 +297,17 @@ impl Store {
         self.discard_incoming()?;
         let incoming = self.root.join(INCOMING);
         create_private(&incoming.join(VOLUMES))?;
+        create_private(&incoming.join(CHECKSUMS))?;
         write_manifest(&incoming, manifest)?;
         for spare in spares {
             if fs::metadata(&spare.path)?.ino() != spare.inode {
                 return Err(io::Error::other("its spare was replaced during the round"));
             }
-            rename_durably(&spare.path, &incoming.join(VOLUMES).join(&spare.volume))?;
+            let tree = incoming.join(VOLUMES).join(&spare.volume);
+            if let Some(checksums) = &spare.checksums {
+                write_atomically(&checksums_path(&tree), PRIVATE, checksums)?;
+            }
+            rename_durably(&spare.path, &tree)?;
         }
         let sequence = self.sequences()?.last().map_or(1, |last| last + 1);
         // A discarded generation may have had this number.
@@ -358,6 +368,21 @@ pub(super) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)?;
     sync_parent(from)
+}
+
+/// Returns where the checksums of a generation's tree are.
+pub(super) fn checksums_path(tree: &Path) -> PathBuf {
+    let volumes = tree.parent().unwrap_or(tree);
+    let name = tree.file_name().unwrap_or_default();
+    volumes.with_file_name(CHECKSUMS).join(name)
+}
+
+/// Returns `None` for a tree that was stored without checksums.
+pub(super) fn read_checksums(tree: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(checksums_path(tree)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
 }
 
 fn write_manifest(directory: &Path, manifest: &Manifest) -> io::Result<()> {

@@ -12,7 +12,7 @@ use swarmr_state::objects::volume::{
 };
 
 use super::pull::reportable_snapshot;
-use super::store::{Manifest, obsolete};
+use super::store::{Manifest, checksums_path, obsolete};
 use super::*;
 use crate::volumes::tests::{Node, assign, check_mounts, nodes};
 
@@ -614,6 +614,87 @@ async fn a_round_records_the_size_that_a_promotion_checks() {
     }
 }
 
+/// Changes a byte of a file as a disk would, without changing its size or time.
+fn rot(path: &Path) {
+    use std::os::unix::fs::FileExt as _;
+    let file = fs::File::options().write(true).open(path).unwrap();
+    let modified = file.metadata().unwrap().modified().unwrap();
+    file.write_all_at(b"?", 1).unwrap();
+    file.set_modified(modified).unwrap();
+}
+
+impl Pair {
+    async fn newest(&self) -> store::Generation {
+        self.holder.store().await.generations().unwrap().remove(0)
+    }
+
+    /// Describes the damage in a volume of the newest generation.
+    async fn damage(&self, volume: &str) -> Option<String> {
+        let generation = self.newest().await;
+        let volumes = &self.holder.volumes;
+        let found = volumes.find_damage(&generation, volume, Duration::MAX);
+        found.await.unwrap().map(|damage| damage.to_string())
+    }
+}
+
+#[tokio::test]
+async fn damaged_content_is_found_and_the_next_rounds_repair_it() {
+    let mut pair = Pair::start().await;
+    std::os::unix::fs::symlink("file", pair.data.join("link")).unwrap();
+    fs::hard_link(pair.data.join("table"), pair.data.join("twin")).unwrap();
+    for content in ["first", "second", "third"] {
+        fs::write(pair.data.join("file"), content).unwrap();
+        pair.sync().await.unwrap();
+        assert_eq!(pair.damage("data").await, None);
+    }
+    // The change must have another time than the round's last one.
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    rot(&pair.newest().await.trees["data"].join("table"));
+    let damage = pair.damage("data").await.unwrap();
+    assert!(damage.contains("the content of ./table"), "{damage}");
+    for _ in 0..2 {
+        pair.sync().await.unwrap();
+        assert_eq!(pair.damage("data").await, None);
+    }
+
+    pair.empty("logs").await;
+    pair.sync().await.unwrap_err();
+    let kept = pair.newest().await.trees["logs"].clone();
+    rot(&kept.join("file"));
+    assert!(pair.damage("logs").await.is_some());
+    // A replica of release 0.3.0 has no checksums.
+    fs::remove_file(checksums_path(&kept)).unwrap();
+    assert_eq!(pair.damage("logs").await, None);
+}
+
+#[tokio::test]
+async fn a_restarted_holder_promotes_no_damaged_content() {
+    let mut pair = Pair::start().await;
+    pair.sync().await.unwrap();
+    // Another node gets the holder's disk, and none of its memory.
+    let [node] = nodes();
+    let store = node.store().await;
+    let disk = async |node: &Node| {
+        let volumes = node.engine.volumes_directory().await.unwrap();
+        volumes.with_file_name(DIRECTORY)
+    };
+    pair.holder.volumes.stop.cancel();
+    fs::rename(disk(&pair.holder).await, disk(&node).await).unwrap();
+    let generation = store.generations().unwrap().remove(0);
+    rot(&generation.trees["logs"].join("file"));
+    let binding = Binding {
+        identity: None,
+        ..failover(&node, 1)
+    };
+    while node.volumes.replicas.promotion_errors.borrow().is_empty() {
+        assert_eq!(node.volume("data").await, None);
+        node.maintain(&binding).await;
+    }
+    let reason = check_mounts(&node).await.unwrap_err();
+    assert!(reason.contains(UNUSABLE_REPLICA), "{reason}");
+    assert!(reason.contains("the content of ./file"), "{reason}");
+}
+
 #[tokio::test]
 async fn a_round_that_misses_its_interval_keeps_its_place_in_the_queue() {
     let mut pair = Pair::start().await;
@@ -631,6 +712,7 @@ async fn a_round_that_misses_its_interval_keeps_its_place_in_the_queue() {
 #[tokio::test]
 async fn a_move_to_the_holder_starts_from_its_replica() {
     let mut pair = Pair::start().await;
+    fs::write(pair.data.join("index"), "intact").unwrap();
     pair.sync().await.unwrap();
     // A round keeps the access time of an unchanged file, which shows where that came from.
     let marker = std::time::UNIX_EPOCH + Duration::from_secs(4_000_000_000);
@@ -639,6 +721,7 @@ async fn a_move_to_the_holder_starts_from_its_replica() {
     let times = fs::FileTimes::new().set_accessed(marker);
     table.set_times(times).unwrap();
     fs::write(pair.data.join("file"), "later").unwrap();
+    rot(&tree.join("index"));
 
     pair.holder.bind_group(&binding(&pair.source));
     assign(&pair.source, &pair.holder, Some(Pass::Live));
@@ -647,4 +730,5 @@ async fn a_move_to_the_holder_starts_from_its_replica() {
     let accessed = fs::metadata(root.join("table")).unwrap().accessed();
     assert_eq!(accessed.unwrap(), marker);
     assert_eq!(read(&root), "later");
+    assert_eq!(fs::read(root.join("index")).unwrap(), b"intact");
 }
