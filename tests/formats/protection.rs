@@ -100,6 +100,7 @@ fn planned() -> Vec<PlannedProtection> {
         PlannedProtection::Failover {
             volume: volume(),
             node: None,
+            members: None,
         },
         PlannedProtection::SetCopies {
             volume: volume(),

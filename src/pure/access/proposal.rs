@@ -10,6 +10,7 @@ use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::objects::protection::ProtectionChange;
+use swarmr_state::objects::volume::{OperationChange, Work};
 use swarmr_state::{AnyNetwork, Op, State};
 
 use crate::node_update::node_update;
@@ -73,6 +74,7 @@ fn is_internal(op: &Op) -> bool {
         Op::Conditional { op, .. } => is_internal(op),
         Op::ChangeCertificates(change) => change.requested_host().is_none(),
         Op::ChangeProtection(change) => change.is_internal(),
+        Op::ChangeOperation(change) => matches!(**change, OperationChange::Advance { .. }),
         Op::AdvanceRelease(_)
         | Op::FailRollout { .. }
         | Op::NoteBuild { .. }
@@ -143,6 +145,18 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             policy.read_volume_group(name)?;
             affected_services()
                 .map_err(|it| it.about(format_args!("volume {name} affects a service")))
+        }
+        // The source of a restore, and its release, are authorized when they are chosen.
+        Op::ChangeOperation(change) => {
+            let spec = state.changed_operation(change);
+            for name in spec.iter().flat_map(|it| it.work.volumes()) {
+                if spec.is_some_and(|it| matches!(it.work, Work::Failover { .. })) {
+                    policy.read_volume_group(&name)?;
+                } else {
+                    policy.read_volume(&name)?;
+                }
+            }
+            affected_services().map_err(|it| it.about("its volumes affect a service"))
         }
         Op::ChangeRelease(change) => stack(change.stack(), policy),
         Op::CreateConfig { .. }

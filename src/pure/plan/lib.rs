@@ -54,8 +54,8 @@ use swarmr_state::{Change, State};
 use self::reconcile::rollout::{deadline, drain, failure_policy, handover, rebalance, update};
 use self::reconcile::scheduler::{place, sharing};
 use self::reconcile::{
-    enforce, gate, global, job, migration, node_loss, ordered, reap, replicas, restart, stopped,
-    volumes, workload,
+    enforce, gate, global, job, migration, node_loss, operation, ordered, reap, replicas, restart,
+    stopped, volumes, workload,
 };
 use nodes::capacity::CapacityTracker;
 use reconcile::reconciler::ServiceReconciler;
@@ -111,7 +111,7 @@ fn prepare<'a>(
     if node_loss::settle_displaced(&mut reconciler) {
         return Break(reconciler.close());
     }
-    if reconciler.service.stopped {
+    if reconciler.service.stopped || state.stopping_operation(service).is_some() {
         stopped::settle(&mut reconciler);
         return Break(reconciler.close());
     }
@@ -162,6 +162,9 @@ fn prepare<'a>(
             ordered::hold_back(&mut reconciler, &slots);
         }
         None => job::step(&mut reconciler, capacity),
+    }
+    if operation::holds_placement(&mut reconciler) {
+        return Break(reconciler.close());
     }
     workload::hold_unplaced(&mut reconciler);
     Continue(reconciler)

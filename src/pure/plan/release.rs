@@ -135,12 +135,8 @@ impl Evaluation<'_> {
             && released.is_some_and(|it| !it.has_completed)
     }
 
-    /// The tasks of a service say little until the planner has reacted to its latest change.
     fn is_reconciled(&self, it: &Convergence<'_>) -> bool {
-        let capacity = &mut CapacityTracker::new(self.state);
-        reconcile(self.state, it.service.id, self.now, capacity)
-            .changes
-            .is_empty()
+        is_reconciled(self.state, it.service.id, self.now)
     }
 
     fn failure(&self) -> Option<ReleaseVerdict> {
@@ -155,7 +151,7 @@ impl Evaluation<'_> {
         let failures = candidates.filter_map(|it| match it.phase {
             Phase::Failed(ReleaseFailureKind::Task) if !self.is_reconciled(it) => None,
             Phase::Failed(kind) => Some((it, kind)),
-            Phase::CrashLooping(at) if self.is_past_startup(at) => {
+            Phase::CrashLooping(at) if is_past_startup(self.changed(), at) => {
                 Some((it, ReleaseFailureKind::CrashLoop))
             }
             _ => None,
@@ -172,15 +168,6 @@ impl Evaluation<'_> {
         });
         let (failed, kind) = dependency.unwrap_or((failed, kind));
         Some(self.failed(failed, kind, failed.message(), false))
-    }
-
-    /// Returns whether the start of other services can no longer explain an exit at this time.
-    fn is_past_startup(&self, exited_at: Timestamp) -> bool {
-        self.changed().all(|other| match other.phase {
-            Phase::Converged(at) => at + STARTUP_GRACE <= exited_at,
-            Phase::Starting | Phase::Progressing | Phase::Migrating(_) => false,
-            _ => true,
-        })
     }
 
     fn missed_deadline(&self) -> Option<ReleaseVerdict> {
@@ -258,7 +245,7 @@ impl Evaluation<'_> {
         stops_task: bool,
     ) -> ReleaseVerdict {
         let is_forced = self.active.progress.always_rolls_back && !self.is_unrelated(it);
-        let rolls_back = is_forced || self.rolls_back_by_default(it);
+        let rolls_back = !self.has_new_data() && (is_forced || self.rolls_back_by_default(it));
         let saved = self.active.progress.undo.services.values().flatten();
         let skipped = saved
             .map(|it| &it.target.spec)
@@ -275,6 +262,15 @@ impl Evaluation<'_> {
             stops_task,
             skipped: (self.state.supports(Feature::ServiceKinds)).then(|| skipped.collect()),
         }
+    }
+
+    /// Returns whether a restore has begun the release. The previous code would not fit its data.
+    fn has_new_data(&self) -> bool {
+        self.state.operations().any(|it| {
+            it.release_number == Some(self.active.release.number)
+                && it.since >= self.active.progress.since
+                && it.spec.stacks.contains(self.active.stack)
+        })
     }
 
     /// Returns whether the release's own changes work, and the failing service was broken before it began.
@@ -345,6 +341,24 @@ impl Evaluation<'_> {
     fn changed(&self) -> impl Iterator<Item = &Convergence<'_>> {
         self.services.iter().filter(|it| self.is_changed(it))
     }
+}
+
+/// The tasks of a service say little until the planner has reacted to its latest change.
+pub(crate) fn is_reconciled(state: &State, service: ServiceId, now: Timestamp) -> bool {
+    let capacity = &mut CapacityTracker::new(state);
+    reconcile(state, service, now, capacity).changes.is_empty()
+}
+
+/// Returns whether the start of these services can no longer explain an exit at this time.
+pub(crate) fn is_past_startup<'a>(
+    services: impl IntoIterator<Item = &'a Convergence<'a>>,
+    exited_at: Timestamp,
+) -> bool {
+    services.into_iter().all(|other| match other.phase {
+        Phase::Converged(at) => at + STARTUP_GRACE <= exited_at,
+        Phase::Starting | Phase::Progressing | Phase::Migrating(_) => false,
+        _ => true,
+    })
 }
 
 fn explicit_failure_action(spec: &ServiceSpec) -> Option<FailureAction> {

@@ -43,7 +43,7 @@ use self::objects::routing::RouteCertificates;
 use self::objects::stack_snapshot::KeptSnapshots;
 use self::objects::standalone::NodeAttachments;
 use self::objects::tunnel::UsedAddresses;
-use self::objects::volume::{Volume, VolumeMove};
+use self::objects::volume::{Volume, VolumeMove, VolumeOperation};
 
 pub use audit::log::AuditLog;
 pub use audit::record::Record;
@@ -132,6 +132,8 @@ pub struct State {
     drills: Table<String, Drill>,
     /// Keyed by the stack's name.
     stack_snapshots: Table<String, KeptSnapshots>,
+    operations: Table<u64, VolumeOperation>,
+    ended_operations: Table<u64, VolumeOperation>,
     staged_commits: Table<OperationId, StagedCommit>,
     certificates: RouteCertificates,
     /// Keyed by name.

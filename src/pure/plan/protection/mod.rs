@@ -3,6 +3,7 @@
 mod backups;
 mod copies;
 mod groups;
+mod operation;
 mod replicas;
 
 use swarmr_spec::{Nanos, Timestamp};
@@ -33,9 +34,15 @@ impl ProtectionPlan {
 pub fn plan_protection(state: &State, now: Timestamp) -> ProtectionPlan {
     let now = now.max(state.clock());
     let mut plan = ProtectionPlan::default();
-    if !is_in_use(state) {
-        return plan;
+    if is_in_use(state) {
+        plan = plan_volumes(state, now);
     }
+    operation::advance(state, now, &mut plan);
+    plan
+}
+
+fn plan_volumes(state: &State, now: Timestamp) -> ProtectionPlan {
+    let mut plan = ProtectionPlan::default();
     let users = Users::of(state);
     plan.changes = groups::declarations(state, &users);
     plan.changes.extend(
@@ -110,6 +117,7 @@ fn fail_over(
             plan.changes.push(PlannedProtection::Failover {
                 volume,
                 node: Some(node),
+                members: operation::failover_members(state, name, node, now),
             });
             return None;
         }

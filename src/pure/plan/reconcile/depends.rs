@@ -48,7 +48,9 @@ fn update_before_migration(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> 
     if !is_migration_of_release(reconciler) {
         return None;
     }
-    all_dependencies(reconciler.state, reconciler.service, |_| true)
+    reconciler
+        .state
+        .transitive_dependencies(reconciler.service)
         .into_iter()
         .filter_map(|(dependency, _)| unmet_dependency(reconciler.state, dependency, true))
         .find(|it| it.standing == DependencyState::Updating)
@@ -80,34 +82,12 @@ pub(crate) fn unfinished_migration(reconciler: &ServiceReconciler<'_>) -> Option
 /// Returns the migrations that a service awaits, directly or through other services. One in between that
 /// a release leaves unchanged meets its condition all along.
 fn awaited_migrations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
-    all_dependencies(state, service, |it| it.on_update)
+    state
+        .dependencies_through(service, |it| it.on_update)
         .into_iter()
         .filter(|(it, awaited)| it.condition == Condition::Completed && state.is_migration(awaited))
         .map(|(dependency, _)| dependency)
         .collect()
-}
-
-/// Returns the dependencies that can be reached through those that `follows` accepts, with their services.
-fn all_dependencies<'a>(
-    state: &'a State,
-    service: &'a Service,
-    follows: fn(&Dependency) -> bool,
-) -> Vec<(&'a Dependency, &'a Service)> {
-    let mut all = Vec::new();
-    let mut seen = BTreeSet::new();
-    let mut pending = vec![service];
-    while let Some(next) = pending.pop() {
-        for dependency in next.spec.depends_on().iter().filter(|it| follows(it)) {
-            let Some(awaited) = state.find_service_named(&dependency.service) else {
-                continue;
-            };
-            all.push((dependency, awaited));
-            if seen.insert(awaited.id) {
-                pending.push(awaited);
-            }
-        }
-    }
-    all
 }
 
 /// A migration that is repeated after a restore waits for its database, even if that is scaled to 0.
@@ -247,7 +227,11 @@ fn last_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &
 }
 
 /// Returns how far a dependency is from meeting its condition, or `None` once the condition holds.
-fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) -> Option<Unmet> {
+pub(crate) fn unmet_dependency(
+    state: &State,
+    dependency: &Dependency,
+    for_update: bool,
+) -> Option<Unmet> {
     let unmet = |standing| {
         Some(Unmet {
             service: dependency.service.clone(),

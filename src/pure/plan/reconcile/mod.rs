@@ -8,6 +8,7 @@ pub(crate) mod global;
 pub(crate) mod job;
 pub(crate) mod migration;
 pub(crate) mod node_loss;
+pub(crate) mod operation;
 pub(crate) mod ordered;
 pub(crate) mod reap;
 pub(crate) mod reconciler;

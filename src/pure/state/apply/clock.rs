@@ -80,6 +80,12 @@ impl State {
             jump.timer(&mut volume_move.started_at);
             jump.timers(&mut volume_move.stopping_since);
         });
+        for operations in [&mut self.operations, &mut self.ended_operations] {
+            update_each(operations, |operation| {
+                jump.record(u64::MAX, &mut operation.requested_at);
+                jump.timer(&mut operation.since);
+            });
+        }
         update_each(&mut self.alerts, |alert| {
             jump.timer(&mut alert.since);
             jump.record(u64::MAX, &mut alert.raised_at);

@@ -15,7 +15,7 @@ use crate::objects::protection::ProtectionChange;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::selector::route_id;
 use crate::objects::service::Service;
-use crate::objects::volume::VolumeAction;
+use crate::objects::volume::{VolumeAction, Work};
 use crate::store::file_followers::references_file_by_name;
 
 impl State {
@@ -42,6 +42,39 @@ impl State {
             }
             Op::ChangeVolume { name, action } => {
                 self.services_mounting(&self.affected_volumes(name, *action))
+            }
+            Op::ChangeOperation(change) => {
+                let Some(spec) = self.changed_operation(change) else {
+                    return Vec::new();
+                };
+                let mut volumes = spec.work.volumes();
+                if spec.work.changes_node() {
+                    volumes = volumes
+                        .iter()
+                        .flat_map(|it| self.protection_group(it))
+                        .collect();
+                }
+                if let Work::Move {
+                    volumes: named, to, ..
+                } = &spec.work
+                {
+                    let action = VolumeAction::Move { to: *to };
+                    volumes.extend(
+                        named
+                            .iter()
+                            .flat_map(|it| self.affected_volumes(it, action)),
+                    );
+                }
+                let mut services = self.services_mounting(&volumes);
+                if let Some(restore) = spec.work.restore() {
+                    let stacks = spec.stacks.iter().filter(|_| restore.stops_stacks);
+                    let stopped = stacks
+                        .flat_map(|it| self.stack_services(it))
+                        .map(|it| it.id);
+                    let repeated = restore.rerun.union(&restore.first).copied();
+                    services.extend(stopped.chain(repeated).filter_map(|id| self.service(id)));
+                }
+                services
             }
             // A snapshot pauses the containers of the whole group.
             Op::ChangeProtection(change) => {

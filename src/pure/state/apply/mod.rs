@@ -327,6 +327,7 @@ impl State {
                 self.set_task_metadata(index, at, task, *metadata)
             }
             Op::ChangeProtection(change) => self.change_protection(index, at, *change),
+            Op::ChangeOperation(change) => self.change_operation(index, at, *change),
             Op::AdvanceRelease(step) => self.advance_release(index, at, *step),
             Op::ChangeRelease(change) => self.change_release(index, at, *change),
             Op::NoteBuild { .. } | Op::NoteUpgrade { .. } => Ok(Reply::Done),

@@ -64,6 +64,7 @@ impl State {
         if self.supports(Feature::VolumeRecords) {
             self.recover_volumes(index, at, raft_id);
             self.end_suspensions(index, |_| true);
+            self.abort_operations(index, at);
         }
         if self.supports(Feature::VolumeReportsAfterRecovery) {
             self.await_volume_reports(Some(own_id));
@@ -90,6 +91,7 @@ impl State {
         });
         self.recover_volumes(index, at, id);
         self.end_suspensions(index, |_| true);
+        self.abort_operations(index, at);
         self.await_volume_reports(None);
         self.sessions.clear();
         self.touched.mark_all_assignments(index);

@@ -167,6 +167,7 @@ impl Op {
                 }
             }
             Self::AdvanceRelease(step) => step.needs(),
+            Self::ChangeOperation(_) => Feature::VolumeOperations.level(),
             Self::ChangeProtection(change) if change.is_operator_backup() => {
                 Feature::OperatorBackups.level()
             }

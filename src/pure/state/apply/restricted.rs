@@ -17,6 +17,7 @@ use crate::objects::network::{Holder, Network};
 use crate::objects::node::Node;
 use crate::objects::protection::{BackupStatus, Destination};
 use crate::objects::routing::{RouteAuthority, RouteCertificates};
+use crate::objects::volume::VolumeOperation;
 use crate::store::documents::Documents;
 use crate::{State, Table};
 
@@ -31,6 +32,7 @@ impl State {
         }
         let is_granted = |namespace: &str| namespaces.0.contains_key(namespace);
         let owns = |name: &str| is_granted(self.namespace_of(name));
+        let owns_volumes = |it: &VolumeOperation| it.spec.work.volumes().iter().all(|it| owns(it));
         let hidden = self.namespaces().map(|it| it.name());
         let mut view = Self {
             index: self.index,
@@ -43,6 +45,8 @@ impl State {
             selector_services: filtered(&self.selector_services, |it| owns(it.name())),
             network_policies: filtered(&self.network_policies, |it| owns(it.name())),
             drills: filtered(&self.drills, |it| owns(&format!("{}_", it.stack))),
+            operations: filtered(&self.operations, owns_volumes),
+            ended_operations: filtered(&self.ended_operations, owns_volumes),
             releases: filtered(&self.releases, |it| owns(&format!("{}_", it.stack))),
             stack_snapshots: filtered(&self.stack_snapshots, |it| owns(&format!("{}_", it.stack))),
             secrets: filtered_files(&self.secrets, owns),

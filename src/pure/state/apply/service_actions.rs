@@ -63,6 +63,7 @@ impl State {
             .is_some_and(|it| !it.is_down() && it.description.start == before.description.start);
         if !is_alive {
             self.end_suspensions(index, |manager| manager == id);
+            self.abandon_work_of(index, id);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::command::{DocumentChange, Op, ReleaseStep, ServiceAction, ServiceChan
 use crate::objects::protection::ProtectionChange;
 use crate::objects::release::{ReleaseChange, ReleaseOrigin};
 use crate::objects::rotation::RootChange;
-use crate::objects::volume::VolumeAction;
+use crate::objects::volume::{OperationChange, RestoreSource, VolumeAction, Work};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
@@ -77,6 +77,30 @@ impl Subject {
             ReleaseChange::Finish { .. } => "manage",
         };
         Self::new(action, &"", change.stack())
+    }
+
+    fn of_operation(change: &OperationChange) -> Self {
+        match change {
+            OperationChange::Request { spec, .. } => {
+                let action = match &spec.work {
+                    Work::Archive { .. } => "volume backup",
+                    Work::Restore(restore) if restore.stops_stacks => {
+                        let stack = spec.stacks.first().map_or("", String::as_str);
+                        return Self::new("stack restore", &"", stack);
+                    }
+                    Work::Restore(restore) => match restore.volumes.first().map(|it| &it.source) {
+                        Some(RestoreSource::Deleted { .. }) => "volume undelete",
+                        _ => "volume restore",
+                    },
+                    Work::Move { .. } => "volume move",
+                    Work::Failover { .. } => "volume failover",
+                };
+                let names = Vec::from_iter(spec.work.copies().into_iter().map(|(name, _)| name));
+                Self::new(action, &"", &names.join(", "))
+            }
+            OperationChange::Cancel { id } => Self::new("operation cancel", id, ""),
+            OperationChange::Advance { .. } => Self::new("manage", &"", ""),
+        }
     }
 
     fn of_protection(change: &ProtectionChange) -> Self {
@@ -273,6 +297,7 @@ impl State {
             }
 
             Op::ChangeProtection(change) => Subject::of_protection(change),
+            Op::ChangeOperation(change) => Subject::of_operation(change),
             Op::AdvanceRelease(step) => Subject::of_release_step(step),
             Op::ChangeRelease(change) => Subject::of_release(change),
             Op::NoteBuild { node, image, stage } => Subject::new(stage.action(), node, &**image),

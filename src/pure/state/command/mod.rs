@@ -45,7 +45,7 @@ use crate::objects::standalone::{AttachRequest, AttachmentChanges};
 use crate::objects::task::{ContainerStatus, TaskState};
 use crate::objects::token::JoinToken;
 use crate::objects::user::Session;
-use crate::objects::volume::{TransferReport, VolumeAction};
+use crate::objects::volume::{OperationChange, TransferReport, VolumeAction};
 use crate::objects::webhook::{Delivered, WebhookSpec};
 
 pub use build::BuildStage;
@@ -415,6 +415,8 @@ pub enum Op {
     },
     /// A change of backup destinations, or of the replicas and backups of volumes.
     ChangeProtection(Box<ProtectionChange>),
+    /// From format level 6.
+    ChangeOperation(Box<OperationChange>),
     /// Records a release of a stack, or its outcome.
     ChangeRelease(Box<ReleaseChange>),
     /// Changes nothing, but leaves an audit record of a build of `image` on `node`.

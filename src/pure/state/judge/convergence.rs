@@ -243,6 +243,10 @@ impl<'a> Assessor<'a> {
         if service.stopped || service.is_skipped() || service.spec.schedule().is_some() {
             return self.converged(Timestamp::default());
         }
+        if let Some(operation) = self.state.stopping_operation(service.id) {
+            let detail = format!("it is stopped for a {}", operation.spec.work.noun());
+            return self.result(Phase::AwaitingDependency, &detail, None);
+        }
         match (&service.job, &service.rollout) {
             (Some(job), _) => self.job(job),
             (None, Some(rollout)) if rollout.is_unfinished() && !self.is_for_command() => {
@@ -261,7 +265,10 @@ impl<'a> Assessor<'a> {
             return self.settled_job(job);
         }
         let advances = |rollout: &Rollout| rollout.state.is_active() && rollout.hold.is_none();
-        if service.stopped || service.rollout.as_ref().is_some_and(advances) {
+        if service.stopped
+            || service.rollout.as_ref().is_some_and(advances)
+            || self.state.stopping_operation(service.id).is_some()
+        {
             return None;
         }
         let tasks = self.newest_task_by_slot();

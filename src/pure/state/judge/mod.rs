@@ -2,5 +2,6 @@
 //! a new format level.
 
 pub mod convergence;
+mod operation;
 mod release;
 pub mod snapshot;

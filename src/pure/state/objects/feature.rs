@@ -72,6 +72,9 @@ features! {
              starting a server that has stopped",
             until_then: "A rollback skips the same services as 0.3.0 did. Only a job that others await, or \
                          that has a job mode, is left to finish.";
+        VolumeOperations =>
+            "[Operations on volumes](volumes.md#operations) that the leader finishes, in the stack's order",
+            until_then: "Services start in no order after a restore, a move or a failover.";
         OperatorBackups =>
             "[An operator's backups displace no others](backups.md#retention)",
             nodes: "Those that back up volumes",

@@ -146,6 +146,7 @@ impl State {
             && self.releases.ptr_eq(&other.releases)
             && self.drills.ptr_eq(&other.drills)
             && self.stack_snapshots.ptr_eq(&other.stack_snapshots)
+            && self.operations.ptr_eq(&other.operations)
             && self.namespaces.ptr_eq(&other.namespaces)
             && self.selector_services.ptr_eq(&other.selector_services)
             && self.network_policies.ptr_eq(&other.network_policies)

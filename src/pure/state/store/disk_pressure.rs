@@ -123,6 +123,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             | Self::ChangeVolume { .. }
             // Backups and failovers are needed most when a disk is in trouble.
             | Self::ChangeProtection(_)
+            | Self::ChangeOperation(_)
             | Self::ReportTransfer { .. }
             | Self::NoteSilences(_)
             | Self::SetClockOffset(_)

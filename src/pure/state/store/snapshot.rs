@@ -35,7 +35,7 @@ use crate::objects::stack_snapshot::KeptSnapshots;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::user::{Session, User};
-use crate::objects::volume::{Volume, VolumeMove};
+use crate::objects::volume::{Volume, VolumeMove, VolumeOperation};
 use crate::objects::webhook::Webhook;
 use crate::{State, Table};
 
@@ -113,6 +113,10 @@ struct Stored {
     staged_commits: Vec<(OperationId, Arc<StagedCommit>)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drills: Vec<Arc<Drill>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    operations: Vec<Arc<VolumeOperation>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    ended_operations: Vec<Arc<VolumeOperation>>,
     #[serde(default, skip_serializing_if = "is_default")]
     history: History,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -168,6 +172,8 @@ impl State {
             protections: self.protections.values().cloned().collect(),
             drills: self.drills.values().cloned().collect(),
             stack_snapshots: self.stack_snapshots.values().cloned().collect(),
+            operations: self.operations.values().cloned().collect(),
+            ended_operations: self.ended_operations.values().cloned().collect(),
             releases: self.releases.values().cloned().collect(),
             staged_commits: self.staged_commits.clone().into_iter().collect(),
         };
@@ -223,6 +229,8 @@ impl State {
             protections: table(stored.protections, |it| it.name.clone()),
             drills: table(stored.drills, |it| it.stack.clone()),
             stack_snapshots: table(stored.stack_snapshots, |it| it.stack.clone()),
+            operations: table(stored.operations, |it| it.id),
+            ended_operations: table(stored.ended_operations, |it| it.id),
             releases: table(stored.releases, |it| it.stack.clone()),
             staged_commits: stored.staged_commits.into_iter().collect(),
             ..Self::default()

@@ -256,6 +256,9 @@ impl<'a> ServiceReconciler<'a> {
             // A run uses one spec from start to finish.
             return task.spec_version;
         }
+        // The data that an operation has restored belongs to the release that it has begun.
+        let mut memberships = self.state.memberships(self.service.id);
+        let rolling = rolling && !memberships.any(|(it, _)| it.release_number.is_some());
         let rolling = rolling && !self.workload().is_some_and(|it| it.update_on_delete);
         if (rolling || ordered::is_partitioned(self, task.slot)) && known && !self.is_clean(task) {
             task.spec_version

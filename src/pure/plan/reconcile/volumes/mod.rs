@@ -10,7 +10,7 @@ use swarmr_state::objects::volume::{Affinity, BindCause, VolumeProblem, VolumeUs
 use swarmr_state::{Change, Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
-use super::restart;
+use super::{operation, restart};
 
 pub(crate) use place::{avoided_nodes, place, preferred_node};
 
@@ -119,6 +119,9 @@ pub(crate) fn evict(reconciler: &mut ServiceReconciler<'_>) {
 
 fn must_leave(reconciler: &ServiceReconciler<'_>, task: &Task, node: NodeId) -> bool {
     let mut uses = of(reconciler, task);
+    if (uses.iter()).any(|used| operation::keeps_running(reconciler, &used.name)) {
+        return false;
+    }
     // The node affinity of a PersistentVolume applies only to placements.
     uses.retain(|used| used.nodes.is_none());
     let is_released =

@@ -65,11 +65,7 @@ impl State {
                 snapshot_at,
                 force,
             } => {
-                let plan = self.failover_plan(&name, Some(node), force)?;
-                if plan.snapshot_at < snapshot_at {
-                    let problem = "its replica is older than the one that was confirmed; try again";
-                    return Err(volume_error(&name, problem));
-                }
+                let plan = self.confirmed_failover(&name, node, snapshot_at, force)?;
                 self.fail_over(index, at, &plan, false);
             }
             ProtectionChange::RequestSync { name } => {
@@ -186,10 +182,20 @@ impl State {
             } => {
                 self.start_scheduled_cluster_backup(index, at, &destination, verify);
             }
-            PlannedProtection::Failover { volume, node } => {
+            PlannedProtection::Failover {
+                volume,
+                node,
+                members,
+            } => {
                 if let Some(Ok(plan)) = self.automatic_failover_to(&volume, node, at) {
                     self.fail_over(index, at, &plan, true);
+                    if let Some(members) = members {
+                        self.follow_failover(index, at, plan, members);
+                    }
                 }
+            }
+            PlannedProtection::Operation { id, step } => {
+                self.advance_operation(index, at, id, step)
             }
         }
     }

@@ -56,7 +56,9 @@ impl State {
             }
         };
         self.check_stack_unchanged(&commit)?;
-        *self = self.with_release(index, at, &commit, &mut |_, _| Ok::<_, Rejected>(()))?;
+        let mut next = self.with_release(index, at, &commit, &mut |_, _| Ok::<_, Rejected>(()))?;
+        next.yield_to_release(index, at, &commit.stack)?;
+        *self = next;
         self.drop_expired_stages(at);
         Ok(Reply::Written { version: index })
     }
@@ -75,7 +77,7 @@ impl State {
         Ok(next)
     }
 
-    fn with_release<E: From<Rejected>>(
+    pub(in crate::apply) fn with_release<E: From<Rejected>>(
         &self,
         index: u64,
         at: Timestamp,
@@ -137,7 +139,10 @@ impl State {
         Ok(next)
     }
 
-    fn check_stack_unchanged(&self, commit: &ReleaseCommit) -> Result<(), Rejected> {
+    pub(in crate::apply) fn check_stack_unchanged(
+        &self,
+        commit: &ReleaseCommit,
+    ) -> Result<(), Rejected> {
         let ReleaseCommit { stack, seen, .. } = commit;
         let is_gone = |object: &StackObject| matches!(object, StackObject::Service(id) if self.service(*id).is_none());
         if self

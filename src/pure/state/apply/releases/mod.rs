@@ -166,7 +166,7 @@ impl State {
     }
 
     /// Abandons the stack's active release, which then neither removes nor rolls back anything.
-    fn supersede_release(&mut self, stack: &str, message: String) {
+    pub(in crate::apply) fn supersede_release(&mut self, stack: &str, message: String) {
         if let Some(release) = self.newest_release_mut(stack) {
             release.progress = None;
             release.outcome.get_or_insert(ReleaseOutcome {

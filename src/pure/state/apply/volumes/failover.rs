@@ -47,6 +47,22 @@ impl State {
         Err(first_refusal.unwrap_or_else(|| self.no_replica_error(volume)))
     }
 
+    /// Returns the failover to the replica that a user has seen, or to a newer one on its node.
+    pub(in crate::apply) fn confirmed_failover(
+        &self,
+        volume: &str,
+        node: NodeId,
+        snapshot_at: Timestamp,
+        force: bool,
+    ) -> Result<FailoverPlan, Rejected> {
+        let plan = self.failover_plan(volume, Some(node), force)?;
+        if plan.snapshot_at < snapshot_at {
+            let problem = "its replica is older than the one that was confirmed; try again";
+            return Err(volume_error(volume, problem));
+        }
+        Ok(plan)
+    }
+
     fn no_replica_error(&self, volume: &str) -> Rejected {
         let reason = if self.replication_policy(volume).is_some() {
             "no replica has a snapshot of its current data yet"

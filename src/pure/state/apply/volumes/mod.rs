@@ -6,6 +6,7 @@ mod budgets;
 mod failover;
 mod fallback;
 mod moves;
+mod operation;
 mod recovery;
 mod shared;
 mod specs;

@@ -427,7 +427,9 @@ impl State {
         };
         let may_return = error.is_none()
             && volume_move.stopped_serving_task
-            && volume_move.return_reason.is_none();
+            && volume_move.return_reason.is_none()
+            // An operation decides by its own verdict.
+            && self.operation_of_move(id).is_none();
         let result = MoveResult {
             id,
             at,

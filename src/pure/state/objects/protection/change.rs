@@ -13,6 +13,7 @@ use super::ImageBackups;
 use crate::State;
 use crate::objects::drill::DrillStep;
 use crate::objects::stack_snapshot::StackSnapshot;
+use crate::objects::volume::{Members, OperationStep};
 
 /// The content of [`crate::Op::ChangeProtection`]. Each request replies with its log index as the
 /// version, which is also the ID of the backup run that it starts.
@@ -230,6 +231,14 @@ pub enum PlannedProtection {
         /// The holder. `None` below format level 5, where it is the one with the newest snapshot.
         #[serde(default, skip_serializing_if = "is_default")]
         node: Option<NodeId>,
+        /// What its operation starts again. From format level 6.
+        #[serde(default, skip_serializing_if = "is_default")]
+        members: Option<Members>,
+    },
+    /// From format level 6.
+    Operation {
+        id: u64,
+        step: OperationStep,
     },
 }
 

@@ -1,6 +1,7 @@
 //! Named volumes: the copies that nodes report, and the bindings that keep tasks with their data.
 
 mod deleted;
+mod operation;
 mod persistent;
 mod record;
 mod transfer;
@@ -20,6 +21,11 @@ use super::node::NodeDescription;
 use crate::State;
 
 pub use deleted::{DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity};
+pub use operation::{
+    GroupFailover, Member, MemberRole, MemberStage, Members, OperationChange, OperationPhase,
+    OperationRelease, OperationSpec, OperationStep, Restore, RestoreSource, VolumeOperation,
+    VolumeRestore, Work,
+};
 pub use persistent::{ClaimSources, PersistentVolume, Storage, VolumeSource};
 pub use record::{AssignedVolume, CopyRecord, StoredRecord};
 pub(crate) use transfer::images_of;

@@ -273,7 +273,11 @@ fn some_planned(state: &State, [a, b, c, d, e, f]: [u8; 6]) -> PlannedProtection
             destination: pick(&DESTINATIONS, b).to_owned(),
             verify,
         },
-        _ => PlannedProtection::Failover { volume, node: None },
+        _ => PlannedProtection::Failover {
+            volume,
+            node: None,
+            members: None,
+        },
     }
 }
 

@@ -1,0 +1,293 @@
+//! Who takes part in a volume operation, and what it waits for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use swarmr_spec::extension::dependency::Dependency;
+use swarmr_spec::kubernetes::WorkloadKind;
+use swarmr_spec::{ServiceId, Timestamp};
+
+use super::convergence::{Convergence, Phase, blocking_service, held_service};
+use crate::objects::volume::{
+    Member, MemberRole, MemberStage, Members, OperationPhase, OperationSpec, VolumeOperation, Work,
+};
+use crate::{Service, State, Task};
+
+impl State {
+    /// Returns the request for work that the leader does, with the default timeout.
+    pub fn operation_spec(&self, author: String, work: Work) -> OperationSpec {
+        let volumes = work.volumes();
+        let users = volumes.iter().flat_map(|name| self.volume_users(name));
+        let stacks = users.filter_map(|(service, _)| service.spec.stack().map(str::to_owned));
+        OperationSpec {
+            author,
+            stacks: stacks.collect(),
+            work,
+            manager: None,
+            timeout: None,
+        }
+    }
+
+    /// Returns what runs now, and must therefore run after the work.
+    pub fn operation_members(&self, spec: &OperationSpec, now: Timestamp) -> Members {
+        let work = &spec.work;
+        let mut members = self.volume_members(work);
+        if let Some(restore) = work.restore() {
+            let stacks = spec.stacks.iter().filter(|_| restore.stops_stacks);
+            for service in stacks.flat_map(|stack| self.stack_services(stack)) {
+                if self.is_running_for(work, service) {
+                    members.services.insert(service.id, stopped());
+                }
+            }
+        }
+        self.add_dependants(work, &mut members.services);
+        let restore = work.restore();
+        for id in restore.iter().flat_map(|it| it.rerun.union(&it.first)) {
+            let member = Member::new(MemberRole::Repeated);
+            members.services.insert(*id, member);
+        }
+        for (id, member) in &mut members.services {
+            let service = self.service(*id);
+            member.is_awaited = service.is_some_and(|it| self.can_return(work, it, now));
+        }
+        members
+    }
+
+    /// Returns the services that use the copies.
+    fn volume_members(&self, work: &Work) -> Members {
+        let mut members = Members::default();
+        let using: BTreeSet<_> = self.tasks_using(work).map(|task| task.id).collect();
+        let mut users = BTreeMap::new();
+        for (name, node) in work.copies() {
+            let is_lost = self.is_volume_lost(name) && work.restore().is_some();
+            for (service, used) in self.volume_users(name) {
+                if used.bound_node() == Some(node) || (used.bound_node().is_some() && is_lost) {
+                    users.insert(service.id, true);
+                } else if used.bound_node().is_none() && work.restore().is_some() {
+                    // Its next task may use the restored copy.
+                    users.entry(service.id).or_insert(false);
+                }
+            }
+        }
+        for task in using.iter().filter_map(|id| self.task(*id)) {
+            users.insert(task.service, true);
+            if !work.changes_node() && self.spec_of(task).is_some_and(|it| it.is_workload()) {
+                members.pods.insert(task.id);
+            }
+        }
+        for (id, uses_copy) in users {
+            let service = self.service(id);
+            let Some(service) = service.filter(|it| self.is_running_for(work, it)) else {
+                continue;
+            };
+            let role = match (uses_copy, work.changes_node(), service.spec.is_workload()) {
+                (true, true, _) => MemberRole::Moved,
+                (true, false, false) => MemberRole::Stopped,
+                _ => MemberRole::Watched,
+            };
+            let mut serving = self.tasks_of(id).filter(|it| it.is_serving());
+            let keeps_serving =
+                serving.any(|it| self.is_on_live_node(it) && !using.contains(&it.id));
+            let member = Member {
+                is_down: role == MemberRole::Stopped || (uses_copy && !keeps_serving),
+                ..Member::new(role)
+            };
+            members.services.insert(id, member);
+        }
+        members
+    }
+
+    /// A restore stops the dependants too, because they must not use the data before it is migrated.
+    fn add_dependants(&self, work: &Work, members: &mut BTreeMap<ServiceId, Member>) {
+        let down = members.iter().filter(|(_, it)| it.is_down);
+        let mut pending: Vec<(ServiceId, bool)> = down.map(|(id, _)| (*id, true)).collect();
+        let mut seen: BTreeSet<(ServiceId, bool)> = pending.iter().copied().collect();
+        while let Some((id, is_required)) = pending.pop() {
+            let Some(name) = self.service(id).map(|it| it.name()) else {
+                continue;
+            };
+            for dependant in self.dependents_of(name).filter_map(|id| self.service(id)) {
+                let mut dependencies = dependant.spec.depends_on().iter();
+                let is_down =
+                    is_required && dependencies.any(|it| it.service == name && !it.optional);
+                if seen.insert((dependant.id, is_down)) {
+                    pending.push((dependant.id, is_down));
+                }
+                if !self.is_running_for(work, dependant) {
+                    continue;
+                }
+                let member = members.entry(dependant.id);
+                let member = member.or_insert(Member::new(MemberRole::Watched));
+                member.is_down |= is_down;
+                if is_down && work.restore().is_some() && !dependant.spec.is_workload() {
+                    member.role = MemberRole::Stopped;
+                }
+            }
+        }
+    }
+
+    /// Returns whether a service is a server that runs or tries to. After a restore or a failover, that
+    /// includes one that has exited although it must run, because it may work with that data.
+    fn is_running_for(&self, work: &Work, service: &Service) -> bool {
+        let spec = &service.spec;
+        let repairs = matches!(work, Work::Restore(_) | Work::Failover { .. });
+        !is_off(service)
+            && !spec.mode.is_job()
+            && !spec.is_one_off()
+            && !spec.is_orphaned()
+            && !spec.is_workload_of(WorkloadKind::Pod)
+            && !service.is_skipped()
+            && !self.is_job(service)
+            && (!self.has_finished(service) || (repairs && self.must_run(service)))
+    }
+
+    /// Returns whether the operation is to blame if a member does not work afterwards.
+    fn can_return(&self, work: &Work, service: &Service, now: Timestamp) -> bool {
+        if matches!(work, Work::Archive { .. } | Work::Move { .. }) {
+            let phase = self.convergence(service, now).phase;
+            return matches!(phase, Phase::Converged(_) | Phase::Progressing);
+        }
+        let volumes = work.volumes();
+        let lacks_data = |service: &Service| {
+            let uses = self.slot_volumes(service.id, &service.spec).into_iter();
+            uses.flatten()
+                .any(|it| !volumes.contains(&it.name) && self.is_volume_lost(&it.name))
+        };
+        let dependencies = self.transitive_dependencies(service);
+        let mut required = dependencies.iter().filter(|(it, _)| !it.optional);
+        !lacks_data(service) && !required.any(|(_, it)| is_off(it) || lacks_data(it))
+    }
+
+    /// Returns every dependency that can be reached from a service, with the service that it names.
+    pub fn transitive_dependencies<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> Vec<(&'a Dependency, &'a Service)> {
+        self.dependencies_through(service, |_| true)
+    }
+
+    /// Returns the dependencies that can be reached through those that `follows` accepts.
+    pub fn dependencies_through<'a>(
+        &'a self,
+        service: &'a Service,
+        follows: fn(&Dependency) -> bool,
+    ) -> Vec<(&'a Dependency, &'a Service)> {
+        let mut all = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut pending = vec![service];
+        while let Some(next) = pending.pop() {
+            for dependency in next.spec.depends_on().iter().filter(|it| follows(it)) {
+                let Some(awaited) = self.find_service_named(&dependency.service) else {
+                    continue;
+                };
+                all.push((dependency, awaited));
+                if seen.insert(awaited.id) {
+                    pending.push(awaited);
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the tasks that have one of the work's copies mounted, or are about to.
+    pub fn tasks_using<'a>(&'a self, work: &'a Work) -> impl Iterator<Item = &'a Arc<Task>> {
+        work.copies().into_iter().flat_map(move |(name, node)| {
+            let tasks = self.volume_tasks(name).map(|(task, _)| task);
+            tasks.filter(move |task| task.node == Some(node) && !task.has_ended())
+        })
+    }
+
+    /// Returns why an operation must not begin yet.
+    pub fn operation_ahead(&self, operation: &VolumeOperation, now: Timestamp) -> Option<String> {
+        let stacks = &operation.spec.stacks;
+        let earlier = self.active_operations().find(|it| {
+            it.id < operation.id && it.blocks_releases() && !it.spec.stacks.is_disjoint(stacks)
+        });
+        if let Some(earlier) = earlier {
+            let noun = earlier.spec.work.noun();
+            return Some(format!("waiting for {noun} {}", earlier.id));
+        }
+        // A release cannot succeed without the data.
+        let volumes = operation.spec.work.volumes();
+        if volumes.iter().any(|it| self.is_volume_lost(it)) {
+            return None;
+        }
+        let mut releases = stacks.iter().filter_map(|it| self.active_release(it));
+        let active =
+            releases.find(|it| held_service(&self.release_convergence(*it, now)).is_none())?;
+        Some(format!(
+            "waiting for release {} of stack {}",
+            active.release.number, active.stack
+        ))
+    }
+
+    /// Returns a job that must finish before an operation stops anything. It would otherwise begin again
+    /// on the data that it has half written.
+    pub fn job_ahead<'a>(&'a self, operation: &'a VolumeOperation) -> Option<&'a Service> {
+        let users = self.tasks_using(&operation.spec.work);
+        let mut users = users
+            .filter(|task| self.is_on_live_node(task))
+            .filter_map(|task| self.service(task.service));
+        let stacks = operation.spec.stacks.iter();
+        let mut services = stacks.flat_map(|it| self.stack_services(it));
+        users
+            .find(|it| it.spec.mode.is_job() || self.is_running_once(it))
+            .or_else(|| services.find(|it| !self.running_migrations(it).is_empty()))
+            .map(|it| &**it)
+    }
+
+    /// Assesses the members that a starting operation waits for.
+    pub fn member_convergence(
+        &self,
+        operation: &VolumeOperation,
+        now: Timestamp,
+    ) -> Vec<Convergence<'_>> {
+        let awaited = (operation.members.services.iter()).filter(|(_, it)| it.is_awaited);
+        let assess = |(id, member): (&ServiceId, &Member)| {
+            let mut it = self.convergence(self.service(*id)?, now);
+            let has_failed = matches!(it.phase, Phase::Failed(_) | Phase::CrashLooping(_));
+            let is_held = matches!(it.phase, Phase::AwaitingPromotion | Phase::PausedByUser);
+            if member.stage <= MemberStage::Held {
+                it.phase = Phase::AwaitingDependency;
+                "waiting for the services that it depends on".clone_into(&mut it.detail);
+            } else if (is_held && member.stage == MemberStage::Serving)
+                || (has_failed
+                    && member.role == MemberRole::Repeated
+                    && self.is_optional(it.service))
+            {
+                it.phase = Phase::Converged(operation.since);
+            }
+            Some(it)
+        };
+        awaited.filter_map(assess).collect()
+    }
+
+    /// Returns what an operation does or waits for, or why it has failed.
+    pub fn operation_detail(&self, operation: &VolumeOperation, now: Timestamp) -> String {
+        let detail = match operation.phase {
+            OperationPhase::Waiting => self.operation_ahead(operation, now),
+            OperationPhase::Preparing if operation.is_prepared => {
+                let job = self.job_ahead(operation);
+                job.map(|it| format!("waiting for job {} to finish", it.name()))
+            }
+            OperationPhase::Preparing | OperationPhase::Working => Some(operation.progress.clone()),
+            OperationPhase::Stopping => Some("stopping the services".to_owned()),
+            OperationPhase::Starting => {
+                blocking_service(&self.member_convergence(operation, now)).map(Convergence::message)
+            }
+            OperationPhase::Ended => operation.error.clone(),
+        };
+        detail.unwrap_or_default()
+    }
+}
+
+fn is_off(service: &Service) -> bool {
+    service.stopped || service.spec.replicas() == Some(0)
+}
+
+const fn stopped() -> Member {
+    Member {
+        is_down: true,
+        ..Member::new(MemberRole::Stopped)
+    }
+}
