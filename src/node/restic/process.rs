@@ -193,8 +193,12 @@ async fn read_messages(
         if limited.read_until(b'\n', &mut line).await? == 0 {
             return Ok(());
         }
-        if let Some(retry) = messages.add(&String::from_utf8_lossy(&line))
-            && (retry.is_futile() || retry.delay >= workload.longest_retry())
+        let line = String::from_utf8_lossy(&line);
+        // Until restic has read the repository's configuration, no transfer has begun.
+        let is_opening = line.contains("(<config/");
+        let stage = if is_opening { Workload::Quick } else { workload };
+        if let Some(retry) = messages.add(&line)
+            && (retry.is_futile() || retry.delay >= stage.longest_retry())
         {
             return Err(retry.failure);
         }

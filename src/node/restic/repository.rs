@@ -38,6 +38,13 @@ struct BackupSummary {
     snapshot_id: String,
 }
 
+/// An element of the output of `restic key list --json`.
+#[derive(Deserialize)]
+struct ListedKey {
+    id: String,
+    current: bool,
+}
+
 /// One repository of a destination. Reading it takes no lock, so that a full or read-only
 /// destination, or the lock of a dead node, never prevents a restore.
 #[derive(Debug, Clone)]
@@ -46,6 +53,8 @@ pub struct Repository {
     url: String,
     spec: DestinationSpec,
     cancel: CancellationToken,
+    key_hint: Option<String>,
+    skips_unchanged: bool,
 }
 
 impl Repository {
@@ -75,6 +84,8 @@ impl Repository {
             url: format!("{}/{path}", spec.location),
             spec: spec.clone(),
             cancel: CancellationToken::new(),
+            key_hint: None,
+            skips_unchanged: false,
         };
         match spec.validate() {
             Ok(()) => Ok(repository),
@@ -86,6 +97,29 @@ impl Repository {
     #[must_use]
     pub fn cancelled_by(self, cancel: CancellationToken) -> Self {
         Self { cancel, ..self }
+    }
+
+    /// Lets a backup skip the files whose inode, size and times are those of the previous one. Every write
+    /// must change them, which one through a shared mapping does not.
+    #[must_use]
+    pub fn skipping_unchanged(self, skips_unchanged: bool) -> Self {
+        Self {
+            skips_unchanged,
+            ..self
+        }
+    }
+
+    /// Finds the key that the password opens, so that later calls derive no other. If that fails, they
+    /// try each key.
+    pub async fn remember_key(&mut self) {
+        if self.key_hint.is_some() {
+            return;
+        }
+        let listed = self.run(Workload::Quick, &["key", "list", "--json", "--no-lock"]);
+        let json = listed.await.ok().and_then(|it| read_all(it).ok());
+        let keys: Option<Vec<ListedKey>> = json.and_then(|it| serde_json::from_slice(&it).ok());
+        let current = keys.into_iter().flatten().find(|key| key.current);
+        self.key_hint = current.map(|key| key.id);
     }
 
     /// Checks that the repository exists and that the credentials open it. Call it before a
@@ -144,7 +178,15 @@ impl Repository {
         {
             return stored;
         }
-        let expired = expiry.expired(false);
+        // The caller's list may be a remembered one.
+        let Ok(earlier) = self.list().await else {
+            return stored;
+        };
+        let listed = Expiry {
+            earlier: &earlier,
+            ..expiry
+        };
+        let expired = listed.expired(false);
         // A backup that is kept must be intact before an older one makes way for it.
         if expired.is_empty()
             || self.check(true).await.is_err()
@@ -180,10 +222,11 @@ impl Repository {
     }
 
     fn backup_call(&self, content: Content<'_>, label: &BackupLabel) -> io::Result<Call> {
-        // `--force` reads every file. A write through a shared mapping changes no time stamp.
-        let arguments = ["backup", "--json", "--force", "--host", "swarmr"];
+        let arguments = ["backup", "--json", "--host", "swarmr"];
         let mut call = self.call(Workload::Background, &arguments)?;
         let command = &mut call.invocation.command;
+        // Otherwise restic compares the files with its newest backup of the same path.
+        command.args((!self.skips_unchanged).then_some("--force"));
         command.arg("--time").arg(label.time_argument());
         // One argument holds at most 128 KiB, and a state can need many images.
         for tag in label.tags() {
@@ -378,6 +421,9 @@ impl Repository {
         invocation.set_repository(&self.url, &self.spec)?;
         let is_remote = !matches!(self.spec.location, Location::Path(_));
         invocation.set_cache(is_remote && workload != Workload::Quick);
+        if let Some(id) = &self.key_hint {
+            invocation.command.env("RESTIC_KEY_HINT", id);
+        }
         invocation.command.arg("--quiet").args(arguments);
         Ok(Call {
             invocation,

@@ -8,6 +8,9 @@
 //! 3. The policy under which it was made. In an admin's run, the present one takes its place.
 //!
 //! The last two count only the backups that an admin has requested, and one for each time of their schedules.
+//!
+//! The present policy is applied a second time to the parts of whole snapshots of a stack. The other
+//! volumes count the same ones, so they agree on which to keep, whatever other backups each has.
 
 use std::collections::BTreeSet;
 
@@ -34,11 +37,13 @@ pub struct Expiry<'a> {
     pub verified: Option<Timestamp>,
     /// The time of a backup with writes that a failover has lost.
     pub before_failover: Option<Timestamp>,
+    /// The time of the newest snapshot that all volumes of the stack have stored.
+    pub stack_snapshot: Option<Timestamp>,
 }
 
 impl Expiry<'_> {
     /// Returns the IDs to remove from the new backup's lineage. That backup counts only if it `is_stored`.
-    pub(crate) fn expired(&self, is_stored: bool) -> Vec<String> {
+    pub fn expired(&self, is_stored: bool) -> Vec<String> {
         let all = arrange([self.earlier, &[self.label.to_stored()]].concat());
         // If the lineage has a later backup, this node's copy was given up, and must displace nothing.
         let own = Lineage::all(&all)
@@ -62,6 +67,9 @@ impl Expiry<'_> {
         kept.extend(attempts.first().copied().map(|it| it.id.as_str()));
         // What a failed attempt has stored may be all that is left of its day.
         kept.extend(newest_of_periods(self.retention, &attempts));
+        let mut whole = successes.clone();
+        whole.retain(|backup| backup.snapshot.as_ref().is_some_and(|it| !it.is_partial));
+        kept.extend(retained(self.retention, &whole));
         if let Some(floor) = self.floor {
             kept.extend(retained(floor.retention, &counted(floor, &successes)));
         }
@@ -78,7 +86,7 @@ impl Expiry<'_> {
             .iter()
             .filter(|it| {
                 !kept.contains(it.id.as_str())
-                    && ![self.verified, self.before_failover].contains(&Some(it.time))
+                    && ![self.verified, self.before_failover, self.stack_snapshot].contains(&Some(it.time))
             })
             .map(|it| it.id.clone())
             .collect()

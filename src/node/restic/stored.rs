@@ -143,7 +143,7 @@ impl BackupLabel {
     }
 
     /// Returns the backup as the repository will list it, without its ID.
-    pub(crate) fn to_stored(&self) -> StoredBackup {
+    pub fn to_stored(&self) -> StoredBackup {
         StoredBackup::from_listed(Listed {
             id: String::new(),
             time: self.time,

@@ -174,6 +174,7 @@ impl<'a> WriteGuard<'a> {
 }
 
 fn check_space(tree: &Path, size: u64) -> io::Result<()> {
+    crate::volumes::space::make_room(tree, size.saturating_add(RESERVE_BYTES_MAX));
     let Some(Disk { bytes, .. }) = Disk::of(tree) else {
         return Ok(());
     };
