@@ -184,6 +184,75 @@ fn a_backup_is_restored_by_time_to_the_same_and_to_a_new_volume() {
 }
 
 #[test]
+fn extended_the_volumes_of_a_stack_share_one_snapshot_unless_a_node_is_down() {
+    const STACK: &str = "
+services:
+  db: {image: 'db:1', volumes: ['rows:/rows'], deploy: {placement: {constraints: [node.role==worker]}}}
+  web: {image: 'web:1', volumes: ['uploads:/uploads'], deploy: {placement: {constraints: [node.role==manager]}}}
+volumes: {rows: {}, uploads: {}}
+";
+    let local = cluster(1, 2).unwrap();
+    let (manager, worker) = (&local[0], &local[1]);
+    let offsite = Offsite::create(manager);
+    let file = offsite.path("compose.yaml");
+    fs::write(&file, STACK).unwrap();
+    run(
+        manager,
+        &format!("stack deploy --detach=false -c {file} shop"),
+    );
+    let volumes = [("shop_rows", worker), ("shop_uploads", manager)];
+    let write = |content: &str| {
+        for (volume, node) in volumes {
+            fs::write(row(node, volume), content).unwrap();
+        }
+    };
+    write("first");
+    for ((volume, _), keep) in volumes.into_iter().zip([8, 9]) {
+        run(
+            manager,
+            &format!("volume update {volume} --backup {ON_REQUEST},keep-last={keep}"),
+        );
+        wait_for_first_backup(&local, volume);
+    }
+    let newest = |volume: &str| {
+        let listed = run(
+            manager,
+            &format!("backup ls --format {{{{.Time}}}}={{{{.Snapshot}}}} {volume}"),
+        );
+        listed.lines().last().unwrap().to_owned()
+    };
+    assert_ne!(newest("shop_rows"), newest("shop_uploads"));
+
+    for (content, arguments) in [("again", "-q"), ("third", "shop_rows shop_uploads")] {
+        write(content);
+        run(manager, &format!("backup run {arguments}"));
+        let shared = newest("shop_rows");
+        assert_eq!(shared, newest("shop_uploads"));
+        let tag = format!(
+            "stack=shop,release=1,snapshot={}",
+            shared.split_once('=').unwrap().1
+        );
+        let target = offsite.path(content);
+        let restore = ["restore", "latest", "--tag", &tag, "--target", &target];
+        offsite.restic("volumes/shop_rows", &restore).unwrap();
+        assert_eq!(
+            fs::read_to_string(format!("{target}/_data/row")).unwrap(),
+            content
+        );
+    }
+
+    let before = newest("shop_uploads");
+    worker.kill().unwrap();
+    // The request for the worker's volume may be refused.
+    swarmr(manager, "backup run --detach");
+    eventually("the other volume is backed up", 3 * WAIT_LIMIT, || {
+        ensure!(newest("shop_uploads") != before);
+        Ok(())
+    })
+    .unwrap();
+}
+
+#[test]
 fn bad_input_is_explained() {
     let local = cluster(1, 1).unwrap();
     let manager = &local[0];

@@ -8,9 +8,10 @@ use swarmr_spec::{Digest, Nanos, Timestamp};
 use swarmr_state::objects::drill::DrillStep;
 use swarmr_state::objects::protection::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupContext,
-    BackupOutcome, BackupRun, BackupStatus, CopyBackup, Destination, DestinationAccess, Failover,
-    ImageBackup, ImageBackups, PlannedProtection, ProtectionChange, ProtectionReport, Replica,
-    RepositoryAccess, RestoredBackup, SettingChange, SnapshotGroup, Timeline, VolumeProtection,
+    BackupOutcome, BackupRun, BackupSnapshot, BackupStatus, CaptureStage, CopyBackup, Destination,
+    DestinationAccess, Failover, ImageBackup, ImageBackups, PlannedProtection, ProtectionChange,
+    ProtectionReport, ReleaseStamp, Replica, RepositoryAccess, RestoredBackup, SettingChange,
+    SnapshotGroup, StackRun, StackVolumes, Timeline, VolumeProtection,
 };
 use swarmr_state::objects::volume::NamespaceIdentity;
 use swarmr_state::{Meta, Op};
@@ -107,7 +108,28 @@ fn planned() -> Vec<PlannedProtection> {
             nodes: [node(1)].into(),
             host_path: Some("/srv".to_owned()),
         },
+        PlannedProtection::ShareSnapshot(stack_volumes()),
     ]
+}
+
+fn stack_volumes() -> StackVolumes {
+    StackVolumes {
+        stack: "shop".to_owned(),
+        volumes: [volume()].into(),
+    }
+}
+
+fn backup_snapshot() -> BackupSnapshot {
+    BackupSnapshot {
+        id: "0123456789ab".to_owned(),
+        time: SNAPSHOT_AT,
+        volumes: [volume()].into(),
+        is_partial: true,
+        release: Some(ReleaseStamp {
+            number: 3,
+            created_at: Timestamp(1_000),
+        }),
+    }
 }
 
 fn changes() -> Vec<ProtectionChange> {
@@ -139,6 +161,7 @@ fn changes() -> Vec<ProtectionChange> {
             name: volume(),
             verify: true,
             by_operator: false,
+            shared: None,
         },
         ProtectionChange::RequestClusterBackup {
             destination: destination(),
@@ -197,6 +220,12 @@ fn changes() -> Vec<ProtectionChange> {
             images: images(),
         },
         ProtectionChange::RecordSnapshot(super::stack_snapshots::snapshot()),
+        ProtectionChange::ReportCapture {
+            stack: "shop".to_owned(),
+            run: RUN.id,
+            snapshot: Some(backup_snapshot()),
+            problem: "a problem".to_owned(),
+        },
     ]
 }
 
@@ -297,6 +326,7 @@ fn assigned() -> AssignedProtection {
             repositories: vec![repository()],
             contexts: [].into(),
         }],
+        backed_up: [].into(),
     }
 }
 
@@ -428,6 +458,7 @@ fn protection_formats_are_compatible_with_releases() {
         name: volume(),
         verify: false,
         by_operator: true,
+        shared: None,
     };
     check_sample(&mut group, "operator-backup", &request);
     let status = BackupStatus {
@@ -435,5 +466,22 @@ fn protection_formats_are_compatible_with_releases() {
         ..status()
     };
     check_sample(&mut group, "operator-backup-status", &status);
+    let request = ProtectionChange::RequestBackup {
+        name: volume(),
+        verify: false,
+        by_operator: false,
+        shared: Some(stack_volumes()),
+    };
+    check_sample(&mut group, "stack-backup", &request);
+    let status = BackupStatus {
+        stack_run: Some(StackRun {
+            stack: "shop".to_owned(),
+            stage: CaptureStage::Captured(backup_snapshot()),
+            is_repeat: true,
+        }),
+        stack_snapshot_at: Some(SNAPSHOT_AT),
+        ..status
+    };
+    check_sample(&mut group, "stack-backup-status", &status);
     group.finish();
 }

@@ -102,6 +102,9 @@ pub struct StoredBackup {
     /// The node that made it.
     #[serde(skip_serializing_if = "is_default")]
     pub node: String,
+    /// The ID of the stack's snapshot of which it is a part.
+    #[serde(skip_serializing_if = "is_default")]
+    pub snapshot: String,
 }
 
 /// The body of `POST /swarmr/v1/restore-backup`.

@@ -167,6 +167,9 @@ pub struct Requested {
     /// A later request has a greater ID, and its success counts for the earlier ones too.
     #[serde(rename = "ID")]
     pub id: u64,
+    /// The volumes whose backups the request has started at one instant.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
 }
 
 /// The progress of a [`Requested`].
@@ -444,7 +447,10 @@ pub fn render_applied_failover(name: &str, state: &State) -> Option<FailoverPlan
 mod tests {
     use super::*;
 
-    const REQUEST: Requested = Requested { id: 20 };
+    const REQUEST: Requested = Requested {
+        id: 20,
+        volumes: Vec::new(),
+    };
 
     #[test]
     fn only_a_run_from_after_the_request_decides_a_backup() {

@@ -132,13 +132,18 @@ impl Client {
         self.with_verification_deadline().call(request).await
     }
 
-    /// Starts a backup of a volume to the destination in its policy.
+    /// Starts a backup of a volume to the destination in its policy. Those of `with`, where `*` is all, are
+    /// backed up at the same instant if they are of its stack.
     pub async fn request_volume_backup(
         &self,
         volume: &str,
+        with: &[&str],
         verify: bool,
     ) -> Result<Requested, ClientError> {
-        let request = api::volumes::request_backup(volume).query(&[("verify", flag(verify))]);
+        let mut request = api::volumes::request_backup(volume).query(&[("verify", flag(verify))]);
+        if !with.is_empty() {
+            request = request.query(&[("with", with.join(",").as_str())]);
+        }
         self.call(request).await
     }
 

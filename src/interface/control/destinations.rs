@@ -25,5 +25,10 @@ pub fn render_backup(destination: &str, backup: &backups::StoredBackup) -> Store
         size: backup.size,
         lineage: backup.lineage(),
         node: backup.node.clone().unwrap_or_default(),
+        snapshot: backup
+            .snapshot
+            .as_ref()
+            .map(|it| it.id.clone())
+            .unwrap_or_default(),
     }
 }

@@ -196,7 +196,11 @@ async fn read_messages(
         let line = String::from_utf8_lossy(&line);
         // Until restic has read the repository's configuration, no transfer has begun.
         let is_opening = line.contains("(<config/");
-        let stage = if is_opening { Workload::Quick } else { workload };
+        let stage = if is_opening {
+            Workload::Quick
+        } else {
+            workload
+        };
         if let Some(retry) = messages.add(&line)
             && (retry.is_futile() || retry.delay >= stage.longest_retry())
         {

@@ -109,17 +109,18 @@ impl Repository {
         }
     }
 
-    /// Finds the key that the password opens, so that later calls derive no other. If that fails, they
-    /// try each key.
-    pub async fn remember_key(&mut self) {
-        if self.key_hint.is_some() {
-            return;
-        }
+    /// Makes restic try this key first, and so derive no other.
+    #[must_use]
+    pub fn with_key_hint(self, key_hint: Option<String>) -> Self {
+        Self { key_hint, ..self }
+    }
+
+    /// Returns the ID of the key that the password opens, if restic reports it.
+    pub async fn key_id(&self) -> Option<String> {
         let listed = self.run(Workload::Quick, &["key", "list", "--json", "--no-lock"]);
-        let json = listed.await.ok().and_then(|it| read_all(it).ok());
-        let keys: Option<Vec<ListedKey>> = json.and_then(|it| serde_json::from_slice(&it).ok());
-        let current = keys.into_iter().flatten().find(|key| key.current);
-        self.key_hint = current.map(|key| key.id);
+        let json = read_all(listed.await.ok()?).ok()?;
+        let keys: Vec<ListedKey> = serde_json::from_slice(&json).ok()?;
+        keys.into_iter().find(|key| key.current).map(|key| key.id)
     }
 
     /// Checks that the repository exists and that the credentials open it. Call it before a

@@ -86,7 +86,8 @@ impl Expiry<'_> {
             .iter()
             .filter(|it| {
                 !kept.contains(it.id.as_str())
-                    && ![self.verified, self.before_failover, self.stack_snapshot].contains(&Some(it.time))
+                    && ![self.verified, self.before_failover, self.stack_snapshot]
+                        .contains(&Some(it.time))
             })
             .map(|it| it.id.clone())
             .collect()

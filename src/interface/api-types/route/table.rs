@@ -744,6 +744,7 @@ fn protection() -> Vec<Endpoint> {
                 .returns::<Vec<StoredBackup>>()),
         post("/swarmr/v1/volumes/{}/backups", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeBackupRun(it.name()),
             || summary("Starts a backup of a volume to the destination in its policy. The volume's Backups shows the progress.")
+                .text("with", "Other volumes, separated by commas, or * for all. Those of the same stack are backed up at the same instant.")
                 .flag("verify", VERIFY)
                 .returns::<Requested>()),
         post("/swarmr/v1/volumes/{}/restore-backup", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeRestoreBackup(it.name()),

@@ -145,6 +145,7 @@ pub(super) async fn back_up(
         floor: Some(&policy),
         verified: status.verified_snapshot,
         before_failover: None,
+        stack_snapshot: None,
     };
     let content = Content::File {
         file: &archive,

@@ -1,4 +1,4 @@
-//! The leader's loop, which prepares the repositories of volumes and backs up the cluster's state.
+//! The leader's loop, which prepares the repositories of volumes, captures stacks, and backs up the cluster's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +31,10 @@ enum Work {
         destination: String,
         destination_version: u64,
     },
+    Capture {
+        stack: String,
+        run: u64,
+    },
 }
 
 fn has_destinations(state: &State) -> bool {
@@ -46,7 +50,13 @@ fn due_work(state: &State) -> BTreeSet<Work> {
         destination_version: it.meta.version,
     });
     let unprepared = state.unprepared_repositories().into_iter();
-    unprepared.map(Work::Prepare).chain(backups).collect()
+    let pending = state.pending_captures().into_keys();
+    let captures = pending.map(|(stack, run)| Work::Capture { stack, run });
+    unprepared
+        .map(Work::Prepare)
+        .chain(backups)
+        .chain(captures)
+        .collect()
 }
 
 /// Does the work that is due while this manager is the leader. Runs until the server shuts down.
@@ -106,6 +116,11 @@ impl Job {
             let result = match &self.work {
                 Work::Prepare(repository) => self.prepare(repository).await,
                 Work::BackUpCluster { destination, .. } => self.back_up(destination).await,
+                Work::Capture { stack, run } => {
+                    let report = super::stack::capture(&*self.control, stack, *run).await;
+                    self.report(report).await;
+                    Ok(())
+                }
             };
             let kind = result.as_ref().err().and_then(BackupError::restic_kind);
             if let Err(error) = result {
@@ -126,6 +141,7 @@ impl Job {
             Work::BackUpCluster { destination, .. } => {
                 state.destination(destination)?.cluster_backup.run
             }
+            Work::Capture { run, .. } => return Some(*run),
         };
         run.map(|run| run.id)
     }

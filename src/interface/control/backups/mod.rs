@@ -2,7 +2,7 @@
 //!
 //! `repositories` creates and lists restic repositories, and `cluster` stores and reads the
 //! cluster's state, with its `images`. `choice` and `volume` find the backup that a restore means.
-//! `leader` is the loop that does what the state shows as due.
+//! `leader` is the loop that does what the state shows as due, including the capture of a `stack`.
 
 mod choice;
 mod cluster;
@@ -10,6 +10,7 @@ mod error;
 mod images;
 mod leader;
 mod repositories;
+mod stack;
 mod volume;
 
 pub use swarmr_restic::StoredBackup;

@@ -10,6 +10,7 @@ pub mod failover;
 mod locate;
 pub mod moves;
 mod policies;
+pub mod shared_backup;
 mod siblings;
 pub mod stored_snapshots;
 pub mod transfer;

@@ -48,7 +48,7 @@ pub async fn stored_snapshots(
 ) -> Result<Vec<StoredSnapshot>, RequestError> {
     let state = api.read_unrestricted().await?;
     let prefix = format!("{stack}_");
-    let mut unread = state.mounted_volumes(stack);
+    let mut unread = state.written_volumes(stack);
     if unread.is_empty() {
         // The stack may have been removed.
         let recorded = state.protections().map(|it| &it.name);
@@ -125,15 +125,21 @@ fn assemble(
     is_known: &dyn Fn(ReleaseStamp) -> bool,
 ) -> Vec<StoredSnapshot> {
     let mut groups: BTreeMap<Key<'_>, Parts<'_>> = BTreeMap::new();
+    // From then on, a backup without a stack is of a volume that its snapshots leave out.
+    let all = listings.values().flatten().map(|(_, backup)| backup);
+    let tagged = all.filter(|it| it.stack.is_some());
+    let first_tagged = tagged.map(|it| it.order).min().unwrap_or(i64::MAX);
     for (volume, listing) in listings {
         for part in listing {
             let backup = &part.1;
             let key = match (snapshot_of(backup, stack), &backup.position) {
                 (Some(snapshot), _) if !snapshot.is_partial => Key::Snapshot(&snapshot.id),
-                (None, Some(position)) if backup.stack.is_none() && position.run > 0 => Key::Run {
-                    cluster: position.timeline.to_string(),
-                    run: position.run,
-                },
+                (None, Some(position)) if backup.order < first_tagged && position.run > 0 => {
+                    Key::Run {
+                        cluster: position.timeline.to_string(),
+                        run: position.run,
+                    }
+                }
                 _ => continue,
             };
             // A later attempt replaces an earlier one.

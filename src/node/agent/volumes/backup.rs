@@ -3,42 +3,62 @@
 //!
 //! A run succeeds or fails for all its volumes together. Retrying only some would leave no backups of
 //! one instant, which a database with several volumes needs. The exception is a volume that has
-//! become empty, which fails alone.
+//! become empty, which fails alone. The run of a stack uploads the snapshot that the leader has captured.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarmr_restic::retry_delay;
 use swarmr_state::objects::protection::{
-    AssignedBackup, BackupOutcome, ProtectionReport, RepositoryAccess,
+    AssignedBackup, AssignedProtection, BackupOutcome, CaptureStage, ProtectionReport,
+    RepositoryAccess,
 };
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::Volumes;
-use super::backup_upload::{BackupError, maintain};
-use super::snapshot::SnapshotUse;
+use super::backup_history::RepositoryHistory;
+use super::backup_upload::BackupError;
+use super::{Volumes, space};
 
 /// The directory of a backup that has the volume's files. It is also the name of a snapshot's root.
 pub(super) const DATA_DIRECTORY: &str = "_data";
 /// Maximum number of groups that are backed up at once. With two, a long upload does not hold up
 /// all others.
 const GROUPS_MAX: usize = 2;
+/// Interval at which the disks with kept snapshots are measured.
+const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     /// The runs of the newest assignment that a leader sent to this process, or `None` before the
     /// first.
     assigned: watch::Sender<Option<Vec<AssignedBackup>>>,
+    /// The volumes that this node backs up, by the same assignment.
+    backed_up: watch::Sender<BTreeSet<String>>,
+    /// By volume. An attempt takes the entry, and only a successful one returns it.
+    pub(super) histories: parking_lot::Mutex<BTreeMap<String, RepositoryHistory>>,
     /// For each volume that an attempt is reading, the token that cancels that attempt.
     uploads: parking_lot::Mutex<BTreeMap<String, CancellationToken>>,
 }
 
 impl Backups {
-    pub(super) fn assign(&self, backups: &[AssignedBackup]) {
+    pub(super) fn assign(&self, protection: &AssignedProtection) {
+        let (backups, backed_up) = (&protection.backups[..], &protection.backed_up);
+        self.histories
+            .lock()
+            .retain(|name, _| backed_up.contains(name));
+        self.backed_up.send_if_modified(|known| {
+            let is_changed = known != backed_up;
+            if is_changed {
+                known.clone_from(backed_up);
+            }
+            is_changed
+        });
         self.assigned.send_if_modified(|known| {
             let is_changed = known.as_deref() != Some(backups);
             if is_changed {
@@ -46,6 +66,15 @@ impl Backups {
             }
             is_changed
         });
+    }
+
+    pub(super) fn is_backed_up(&self, volume: &str) -> bool {
+        self.backed_up.borrow().contains(volume)
+    }
+
+    pub(super) fn is_assigned(&self, run: u64) -> bool {
+        let assigned = self.assigned.borrow();
+        assigned.iter().flatten().any(|it| it.run.id == run)
     }
 
     /// Cancels the attempt that is reading a volume, and returns whether there is one. Its run stays
@@ -81,6 +110,10 @@ impl Attempts {
     }
 
     fn is_due(&self, backup: &AssignedBackup, now: Instant) -> bool {
+        let shared = backup.stack_run();
+        if shared.is_some_and(|it| it.stage == CaptureStage::Pending) {
+            return false;
+        }
         backup.repositories.iter().any(|access| {
             let last = self.0.get(&access.volume);
             last.is_none_or(|last| last.retry_at.is_some_and(|at| at <= now))
@@ -157,8 +190,30 @@ impl Volumes {
         if assignments.wait_for(Option::is_some).await.is_err() {
             return;
         }
-        // A process that was killed may have left some.
-        self.discard_backup_snapshots().await;
+        // An earlier process has left these.
+        self.discard_archive_snapshots().await;
+        let mut backed_up = self.backups.backed_up.subscribe();
+        let inherited = Vec::from_iter(backed_up.borrow_and_update().iter().cloned());
+        self.release_trees(&inherited).await;
+        let keeping = async {
+            loop {
+                let has_any = !backed_up.borrow().is_empty();
+                tokio::select! {
+                    Ok(()) = backed_up.changed() => self.release_trees(&[]).await,
+                    () = sleep(TRIM_INTERVAL), if has_any => {
+                        let _ = spawn_blocking(space::trim_caches).await;
+                    }
+                    else => return,
+                }
+            }
+        };
+        tokio::join!(keeping, self.follow_runs(assignments));
+    }
+
+    async fn follow_runs(
+        self: &Arc<Self>,
+        mut assignments: watch::Receiver<Option<Vec<AssignedBackup>>>,
+    ) {
         let mut attempts = Attempts::default();
         let mut running: Vec<Running> = Vec::new();
         let mut jobs = FuturesUnordered::new();
@@ -247,29 +302,27 @@ impl Volumes {
             .uploads
             .lock()
             .retain(|name, _| !volumes.contains(name));
-        self.discard_backup_snapshots().await;
+        let uploaded = Vec::from_iter(backup.repositories.iter().map(|it| it.volume.clone()));
+        self.release_trees(&uploaded).await;
         let result = match uploads {
-            Ok(uploads) => maintain(uploads, &backup).await,
+            Ok(uploads) => self.maintain_repositories(uploads, &backup).await,
             Err(error) => Err(error),
         };
         Finished { backup, result }
     }
 
-    /// Deletes the snapshots that no upload holds.
-    async fn discard_backup_snapshots(&self) {
-        let keep = BTreeSet::new();
-        self.discard_snapshots(SnapshotUse::Backup, &keep).await;
+    async fn release_trees(&self, volumes: &[String]) {
+        let backed_up = self.backups.backed_up.borrow().clone();
+        self.release_backup_trees(&backed_up, volumes).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use swarmr_spec::protection::{DestinationSpec, Location, Retention};
     use swarmr_spec::secret::SecretPayload;
     use swarmr_spec::{Nanos, Timestamp};
-    use swarmr_state::objects::protection::{BackupRun, SnapshotGroup};
+    use swarmr_state::objects::protection::{BackupRun, SnapshotGroup, StackRun};
     use swarmr_state::objects::volume::NamespaceIdentity;
 
     use super::*;
@@ -334,6 +387,23 @@ mod tests {
             attempts.retain_assigned(std::slice::from_ref(&changed));
             assert!(attempts.is_due(&changed, now));
         }
+    }
+
+    #[test]
+    fn run_of_a_stack_waits_for_the_capture() {
+        let in_stage = |stage| {
+            let mut backup = assigned(7, "secret");
+            let context = backup.contexts.entry("data".to_owned()).or_default();
+            context.stack_run = Some(StackRun {
+                stack: "shop".to_owned(),
+                stage,
+                is_repeat: false,
+            });
+            Attempts::default().is_due(&backup, Instant::now())
+        };
+        assert!(!in_stage(CaptureStage::Pending));
+        let reason = String::new();
+        assert!(in_stage(CaptureStage::Alone { reason }));
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod anonymous;
 mod archive;
 mod archive_snapshot;
 mod backup;
+mod backup_history;
 mod backup_restore;
 mod backup_upload;
 mod blocking;
@@ -183,7 +184,7 @@ impl Volumes {
     pub(crate) fn assign_protection(&self, protection: &AssignedProtection) {
         self.forget_withdrawn_reports(protection);
         self.assign_replicas(protection);
-        self.backups.assign(&protection.backups);
+        self.backups.assign(protection);
     }
 
     /// Unpauses the containers that a previous process left paused. At shutdown, also unpauses

@@ -140,7 +140,10 @@ mod tests {
         let cache = directory.path().join("cache");
         std::fs::create_dir(&cache).unwrap();
         let path = cache.clone();
-        add_cache(cache.clone(), Arc::new(move || drop(std::fs::remove_dir(&path))));
+        add_cache(
+            cache.clone(),
+            Arc::new(move || drop(std::fs::remove_dir(&path))),
+        );
         make_room(directory.path(), 0);
         assert!(cache.exists());
         reserve(directory.path(), u64::MAX).unwrap().unwrap_err();

@@ -1,7 +1,7 @@
 //! The order, the choice and the retention of backups, without restic.
 
 use swarmr_spec::protection::BackupPolicy;
-use swarmr_state::objects::protection::Timeline;
+use swarmr_state::objects::protection::{BackupSnapshot, ReleaseStamp, Timeline};
 
 use super::*;
 use crate::lineage::arrange;
@@ -64,6 +64,7 @@ impl History {
             floor: None,
             verified: None,
             before_failover: None,
+            stack_snapshot: None,
         }
         .expired(true)
         .join(" ")
@@ -93,6 +94,7 @@ impl Runs {
             floor: self.floor.as_ref(),
             verified: None,
             before_failover: None,
+            stack_snapshot: None,
         }
         .expired(true);
         self.history.backups.retain(|it| !expired.contains(&it.id));
@@ -201,6 +203,7 @@ fn periods_keep_their_newest_backup_and_the_verified_one_stays() {
         floor: None,
         verified: Some(label("", 7).time),
         before_failover: None,
+        stack_snapshot: None,
     };
     assert_eq!(expiry.expired(true).join(" "), "12 10 9 8 6 5 3 2 1");
     assert_eq!(expiry.expired(false).join(" "), "10 9 8 6 5 3 2 1");
@@ -256,4 +259,55 @@ fn backups_of_level_4_join_their_volumes_lineage() {
     assert_eq!(history.candidates("c"), "3");
     history.upload(old(21));
     assert_eq!(history.candidates("c"), "4");
+}
+
+fn of_stack(run: u32, is_partial: bool) -> BackupLabel {
+    let label = made("c", "a", run.into(), run);
+    BackupLabel {
+        stack: Some("shop".to_owned()),
+        snapshot: Some(BackupSnapshot {
+            id: format!("s{run}"),
+            time: label.time,
+            volumes: ["rows", "uploads"].map(str::to_owned).into(),
+            is_partial,
+            release: Some(ReleaseStamp {
+                number: 3,
+                created_at: label.time,
+            }),
+        }),
+        ..label
+    }
+}
+
+#[test]
+fn tags_describe_the_snapshot_of_a_stack() {
+    for label in [of_stack(1, false), of_stack(2, true)] {
+        let stored = label.to_stored();
+        assert_eq!(
+            (stored.stack, stored.snapshot),
+            (label.stack, label.snapshot)
+        );
+    }
+}
+
+#[test]
+fn retention_keeps_the_parts_of_snapshots_that_the_other_volumes_have() {
+    let retention = Retention {
+        last: 1,
+        ..Retention::default()
+    };
+    let history = History::of([of_stack(1, false), of_stack(2, false), of_stack(3, true)]);
+    assert_eq!(history.expired(of_stack(4, true), retention), "3 1");
+    // Another volume has failed to store its part of the second snapshot.
+    let label = of_stack(4, false).after(&history.backups);
+    let expiry = Expiry {
+        earlier: &history.backups,
+        label: &label,
+        retention,
+        floor: None,
+        verified: None,
+        before_failover: None,
+        stack_snapshot: Some(of_stack(1, false).time),
+    };
+    assert_eq!(expiry.expired(true), ["3", "2"]);
 }

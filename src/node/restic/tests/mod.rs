@@ -87,6 +87,7 @@ impl Fixture {
             floor: None,
             verified: None,
             before_failover: None,
+            stack_snapshot: None,
         };
         self.repository.maintain(expiry, verify).await
     }
@@ -525,4 +526,34 @@ fn retries_show_their_delay_and_cause() {
 fn retry_delay_grows_to_a_limit() {
     let delays = [1, 2, 3, u32::MAX].map(|failures| retry_delay(failures, None).as_secs());
     assert_eq!(delays, [5, 10, 20, 1800]);
+}
+
+#[tokio::test]
+async fn unchanged_files_are_skipped_but_not_one_that_kept_its_size_and_modification_time() {
+    let mut fixture = Fixture::new(RESTIC);
+    let key = fixture.repository.key_id().await;
+    assert!(
+        key.as_ref().is_some_and(|id| id.starts_with("d256a01d")),
+        "{key:?}"
+    );
+    let repository = fixture.repository.clone().with_key_hint(key);
+    fixture.repository = repository.skipping_unchanged(true);
+    fs::write(fixture.path("_data/other"), "unchanged").unwrap();
+    fixture.back_up(&label("a", 1)).await.unwrap();
+
+    let file = File::options().write(true).open(fixture.path("_data/file"));
+    let file = file.unwrap();
+    let modified = file.metadata().unwrap().modified().unwrap();
+    file.write_all_at(b"CONTENT", 0).unwrap();
+    file.set_modified(modified).unwrap();
+    let summary = fixture.path("summary");
+    fixture.replace_program(&format!("restic \"$@\" | tee {}", summary.display()));
+    fixture.back_up(&label("a", 2)).await.unwrap();
+    let summary = fs::read_to_string(summary).unwrap();
+    assert!(
+        summary.contains(r#""files_changed":1,"files_unmodified":1"#),
+        "{summary}"
+    );
+    let restored = fixture.restore_newest().await.unwrap();
+    assert_eq!(fs::read(restored.join("file")).unwrap(), b"CONTENT");
 }

@@ -1,10 +1,14 @@
 //! Starts backup runs according to their schedules. A run that takes longer than its interval is not interrupted.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use swarmr_spec::Timestamp;
 use swarmr_spec::protection::BackupPolicy;
-use swarmr_state::State;
-use swarmr_state::objects::protection::{BackupStatus, PlannedProtection, VolumeProtection};
+use swarmr_state::objects::protection::{
+    BackupStatus, PlannedProtection, StackVolumes, VolumeProtection,
+};
 use swarmr_state::objects::volume::BindProgress;
+use swarmr_state::{Feature, State};
 
 use super::ProtectionPlan;
 
@@ -47,6 +51,25 @@ pub(super) fn schedule_volume(
             volume: name.clone(),
             verify: needs_verification(status, &policy, now),
         });
+    }
+}
+
+/// Makes the runs that `plan` starts for the volumes of one stack share a snapshot.
+pub(super) fn share_snapshots(state: &State, plan: &mut ProtectionPlan) {
+    if !state.supports(Feature::StackBackups) {
+        return;
+    }
+    let mut stacks = BTreeMap::<String, BTreeSet<String>>::new();
+    for change in &plan.changes {
+        if let PlannedProtection::StartBackup { volume, .. } = change
+            && let Some(stack) = state.backup_stack(volume)
+        {
+            stacks.entry(stack).or_default().insert(volume.clone());
+        }
+    }
+    for (stack, volumes) in stacks {
+        let shared = StackVolumes { stack, volumes };
+        plan.changes.push(PlannedProtection::ShareSnapshot(shared));
     }
 }
 

@@ -79,6 +79,7 @@ fn plan_volumes(state: &State, now: Timestamp) -> ProtectionPlan {
             }
         }
     }
+    backups::share_snapshots(state, &mut plan);
     backups::schedule_cluster(state, now, &mut plan);
     plan
 }

@@ -168,6 +168,9 @@ impl Op {
             }
             Self::AdvanceRelease(step) => step.needs(),
             Self::ChangeOperation(_) => Feature::VolumeOperations.level(),
+            Self::ChangeProtection(change) if change.is_stack_backup() => {
+                Feature::StackBackups.level()
+            }
             Self::ChangeProtection(change) if change.is_operator_backup() => {
                 Feature::OperatorBackups.level()
             }

@@ -123,6 +123,7 @@ impl Subject {
             ProtectionChange::RepositoryPrepared { .. }
             | ProtectionChange::ReportClusterBackup { .. }
             | ProtectionChange::ReportImages { .. }
+            | ProtectionChange::ReportCapture { .. }
             | ProtectionChange::BackupRestored { .. }
             | ProtectionChange::Report { .. }
             | ProtectionChange::ContentReplaced { .. }

@@ -15,8 +15,8 @@ use crate::objects::condition::EngineOutage;
 use crate::objects::fence::ENGINE_RESTARTS_WITHIN;
 use crate::objects::node::NodeState;
 use crate::objects::protection::{
-    AssignedProtection, BackupOutcome, BackupStatus, PlannedProtection, ProtectionChange,
-    ProtectionReport, SettingChange,
+    AssignedProtection, BackupOutcome, BackupSnapshot, BackupStatus, CaptureStage,
+    PlannedProtection, ProtectionChange, ProtectionReport, SettingChange, StackVolumes,
 };
 use crate::objects::volume::{
     Affinity, BindProgress, CopyRecord, DeletedVolume, DeletionReason, NodeVolume, VolumeAction,
@@ -129,6 +129,7 @@ impl Log {
             name: "rows".to_owned(),
             verify: false,
             by_operator: false,
+            shared: None,
         })
     }
 
@@ -674,4 +675,91 @@ fn a_sync_after_a_restore_has_a_greater_id_than_the_lost_ones() {
     let id = sync(&mut log);
     assert!(id > lost, "{id} after {lost}");
     assert_eq!(log.state.protection("rows").unwrap().sync_request, id);
+}
+
+impl Log {
+    fn request_stack_backup(&mut self) -> u64 {
+        let run = self.protect(ProtectionChange::RequestBackup {
+            name: "rows".to_owned(),
+            verify: false,
+            by_operator: false,
+            shared: Some(StackVolumes {
+                stack: "shop".to_owned(),
+                volumes: ["rows", "without-policy"].map(str::to_owned).into(),
+            }),
+        });
+        self.prepare_repositories();
+        run
+    }
+
+    fn report_capture(&mut self, run: u64, time: Option<Timestamp>) {
+        self.protect(ProtectionChange::ReportCapture {
+            stack: "shop".to_owned(),
+            run,
+            snapshot: time.map(|time| BackupSnapshot {
+                time,
+                volumes: ["rows".to_owned()].into(),
+                ..BackupSnapshot::default()
+            }),
+            problem: "a node is down".to_owned(),
+        });
+    }
+
+    fn assigned_stage(&self) -> CaptureStage {
+        let assigned = self.protection_of(1);
+        assigned.backups[0].stack_run().unwrap().stage.clone()
+    }
+}
+
+#[test]
+fn run_of_a_stack_uploads_the_first_capture_of_that_run() {
+    let mut log = Log::protected();
+    let replaced = log.request_stack_backup();
+    let run = log.request_stack_backup();
+    log.report_capture(replaced, Some(Timestamp(1)));
+    assert_eq!(log.assigned_stage(), CaptureStage::Pending);
+    assert!(log.protection_of(1).backed_up.contains("rows"));
+    log.report_capture(run, Some(SNAPSHOT_AT));
+    log.report_capture(run, None);
+    assert!(matches!(log.assigned_stage(), CaptureStage::Captured(_)));
+    log.report_backup(1, run, success());
+    let status = log.backup_status();
+    assert_eq!((status.run, status.warning.as_deref()), (None, None));
+    assert_eq!(status.stack_snapshot_at, Some(SNAPSHOT_AT));
+}
+
+#[test]
+fn run_whose_snapshot_was_lost_is_repeated_once() {
+    let mut log = Log::protected();
+    let run = log.request_stack_backup();
+    log.report_capture(run, Some(Timestamp(1)));
+    log.report_backup(1, run, success());
+    assert_eq!(log.backup_status().last_success, None);
+    let (_, repeat) = log.backup_status().pending_capture().unwrap();
+    assert!(repeat > run);
+    log.report_capture(repeat, Some(Timestamp(2)));
+    log.report_backup(1, repeat, success());
+    let status = log.backup_status();
+    assert_eq!(
+        (status.completed_run, status.stack_snapshot_at),
+        (repeat, None)
+    );
+    assert!(status.warning.is_some());
+}
+
+#[test]
+fn volume_that_could_not_be_captured_is_backed_up_alone_with_a_warning() {
+    let mut log = Log::protected();
+    let run = log.request_stack_backup();
+    log.report_capture(run, None);
+    log.report_backup(1, run, success());
+    let status = log.backup_status();
+    assert_eq!(status.completed_run, run);
+    assert!(
+        status
+            .warning
+            .as_ref()
+            .unwrap()
+            .ends_with("stack shop: a node is down")
+    );
 }

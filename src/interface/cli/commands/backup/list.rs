@@ -16,7 +16,7 @@ use crate::output::format::{self, Columns, ListOptions};
 use crate::output::size_or_unknown;
 
 const COLUMNS: Columns = Columns {
-    default: "{{.ID}}\t{{.Time}}\t{{.Age}}\t{{.Size}}\t{{.Destination}}\t{{.Lineage}}\t{{.Node}}",
+    default: "{{.ID}}\t{{.Time}}\t{{.Age}}\t{{.Size}}\t{{.Destination}}\t{{.Lineage}}\t{{.Node}}\t{{.Snapshot}}",
     quiet: "{{.ID}}",
     headings: &[
         ("ID", "ID"),
@@ -26,6 +26,7 @@ const COLUMNS: Columns = Columns {
         ("Destination", "DESTINATION"),
         ("Lineage", "LINEAGE"),
         ("Node", "NODE"),
+        ("Snapshot", "SNAPSHOT"),
     ],
 };
 
@@ -110,5 +111,6 @@ fn row(backup: &StoredBackup, now: Timestamp) -> Data {
         ("Destination", backup.destination.clone().into()),
         ("Lineage", backup.lineage.clone().into()),
         ("Node", backup.node.clone().into()),
+        ("Snapshot", backup.snapshot.clone().into()),
     ])
 }

@@ -39,10 +39,19 @@ pub(crate) struct RunArgs {
 }
 
 /// What is backed up.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Subject {
     Volume(String),
     ClusterState { destination: String },
+}
+
+impl Subject {
+    fn volume(&self) -> Option<&str> {
+        match self {
+            Self::Volume(name) => Some(name),
+            Self::ClusterState { .. } => None,
+        }
+    }
 }
 
 impl fmt::Display for Subject {
@@ -98,12 +107,27 @@ impl Run {
 }
 
 pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<(), Failure> {
-    let mut runs = Vec::new();
+    let mut runs: Vec<Run> = Vec::new();
     let mut failures = Vec::new();
-    for subject in subjects(context, args).await? {
-        match request(context, &subject, args.verify).await {
+    let subjects = subjects(context, args).await?;
+    let with = match args.volumes.len() {
+        0 => vec!["*"],
+        1 => Vec::new(),
+        _ => subjects.iter().filter_map(Subject::volume).collect(),
+    };
+    for subject in &subjects {
+        // The request for one volume of a stack starts the others too.
+        let includes = |run: &&Run| {
+            let mut volumes = run.request.volumes.iter();
+            volumes.any(|it| subject.volume() == Some(it.as_str()))
+        };
+        let requested = match runs.iter().find(includes) {
+            Some(run) => Ok(run.request.clone()),
+            None => request(context, subject, &with, args.verify).await,
+        };
+        match requested {
             Ok(request) => runs.push(Run {
-                subject,
+                subject: subject.clone(),
                 request,
                 outcome: RequestOutcome::Waiting(String::new()),
                 warning: String::new(),
@@ -215,10 +239,15 @@ async fn subjects(context: &Context, args: &RunArgs) -> Result<Vec<Subject>, Fai
     })
 }
 
-async fn request(context: &Context, subject: &Subject, verify: bool) -> Result<Requested, Failure> {
+async fn request(
+    context: &Context,
+    subject: &Subject,
+    with: &[&str],
+    verify: bool,
+) -> Result<Requested, Failure> {
     let client = &context.client;
     Ok(match subject {
-        Subject::Volume(name) => client.request_volume_backup(name, verify).await?,
+        Subject::Volume(name) => client.request_volume_backup(name, with, verify).await?,
         Subject::ClusterState { destination } => {
             client.request_cluster_backup(destination, verify).await?
         }
@@ -226,7 +255,7 @@ async fn request(context: &Context, subject: &Subject, verify: bool) -> Result<R
 }
 
 async fn poll(context: &Context, runs: &mut [Run]) -> Result<Step<()>, Failure> {
-    let is_volume = |run: &Run| matches!(run.subject, Subject::Volume(_));
+    let is_volume = |run: &Run| run.subject.volume().is_some();
     let mut volumes = BTreeMap::new();
     if runs.iter().any(|run| run.is_waiting() && is_volume(run)) {
         volumes = backup_states(context).await?;

@@ -4,8 +4,8 @@ use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_api_types::volume_archive::VolumeRestored;
 use swarmr_control::request::RequestError;
 use swarmr_control::volumes::backups::{self, StartedRestore, record_restore};
-use swarmr_control::volumes::operation;
 use swarmr_control::volumes::transfer::{ArchiveTransfer, out_of_order};
+use swarmr_control::volumes::{operation, shared_backup};
 use swarmr_http_server::chunked::{self, ChunkSender};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
@@ -16,7 +16,7 @@ use swarmr_state::Feature;
 use swarmr_state::objects::protection::{DestinationAccess, ProtectionChange};
 
 use super::archive::internal;
-use super::protection::request;
+use super::protection::propose_request;
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::destinations;
@@ -25,11 +25,14 @@ use crate::http::lenient;
 pub(crate) async fn run(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let verify = req.query.strict_flag("verify")?;
     let is_admin = api.caller.role() == ClientRole::Admin;
+    let with = req.query.get("with").unwrap_or_default();
+    let shared = shared_backup::choose(api, name, with).await?;
     let state = api.read().await?;
     let change = ProtectionChange::RequestBackup {
         name: name.to_owned(),
         verify,
         by_operator: !is_admin && state.supports(Feature::OperatorBackups),
+        shared: shared.clone(),
     };
     // An admin's request for any backup takes a destination over after a restore.
     let destination = state
@@ -43,7 +46,11 @@ pub(crate) async fn run(api: &Api, req: &BufferedRequest, name: &str) -> Handler
         api.propose(operation(ProtectionChange::TakeOverDestination { name }))
             .await?;
     }
-    request(api, change).await
+    let mut requested = propose_request(api, change).await?;
+    if let Some(shared) = shared {
+        requested.volumes = shared_backup::started(api, shared, requested.id);
+    }
+    reply::ok(&requested)
 }
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {

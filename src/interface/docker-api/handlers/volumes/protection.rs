@@ -107,17 +107,31 @@ pub(in crate::handlers) async fn request(api: &Api, change: ProtectionChange) ->
         // The settings of a service that was just written take effect a moment later.
         wait_for_report(api, |state| state.knows_declarers(name)).await;
     }
+    reply::ok(&propose_request(api, change).await?)
+}
+
+pub(super) async fn propose_request(
+    api: &Api,
+    change: ProtectionChange,
+) -> Result<Requested, ApiError> {
     match api.propose(operation(change)).await? {
-        Reply::Written { version } => requested_response(Some(version)),
-        _ => requested_response(None),
+        Reply::Written { version } => requested(Some(version)),
+        _ => requested(None),
     }
 }
 
 /// `version` comes from the reply to the write, and is the request's ID.
 pub(crate) fn requested_response(version: Option<u64>) -> HandlerResult {
+    reply::ok(&requested(version)?)
+}
+
+fn requested(version: Option<u64>) -> Result<Requested, ApiError> {
     let id = version.ok_or_else(|| {
         let message = "the request was accepted, but its ID is unknown; repeat it";
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     })?;
-    reply::ok(&Requested { id })
+    Ok(Requested {
+        id,
+        ..Requested::default()
+    })
 }

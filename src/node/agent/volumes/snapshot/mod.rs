@@ -4,6 +4,7 @@
 //! `command`s run first, then most changes are copied while the containers run, and `capture`
 //! copies the rest in a pause.
 
+mod backup_tree;
 mod bind;
 mod capture;
 mod command;
@@ -79,6 +80,8 @@ pub(super) struct Snapshots {
     resting: Mutex<BTreeMap<String, Instant>>,
     /// When the last pause of each container ended, or `None` during one.
     resumed: watch::Sender<BTreeMap<String, Option<Instant>>>,
+    /// The captures of stacks that the trees for backups hold, by volume.
+    handovers: Mutex<BTreeMap<String, backup_tree::Handover>>,
     connections: OnceLock<Connections>,
 }
 
@@ -383,18 +386,24 @@ impl Volumes {
     /// Deletes the snapshots of all volumes except `keep`, also those of an earlier process. One that
     /// is held is deleted when it is released.
     pub(super) async fn discard_snapshots(&self, usage: SnapshotUse, keep: &BTreeSet<String>) {
-        if let Some(volumes) = self.runtime.volumes_directory().await {
-            let listed = spawn_blocking(move || {
-                [bind::directory(&volumes), volumes].map(|it| existing_trees(&it, usage))
-            })
-            .await;
-            for (volume, directory) in listed.unwrap_or_default().into_iter().flatten() {
-                if !keep.contains(&volume) {
-                    self.discard(TreeKey { usage, volume }, directory).await;
-                }
+        for (volume, directory) in self.trees_on_disk(usage).await {
+            if !keep.contains(&volume) {
+                self.discard(TreeKey { usage, volume }, directory).await;
             }
         }
         self.snapshots.forget(usage, keep);
+    }
+
+    /// Returns the volume and the directory of each snapshot for this use.
+    async fn trees_on_disk(&self, usage: SnapshotUse) -> Vec<(String, PathBuf)> {
+        let Some(volumes) = self.runtime.volumes_directory().await else {
+            return Vec::new();
+        };
+        let listed = spawn_blocking(move || {
+            [bind::directory(&volumes), volumes].map(|it| existing_trees(&it, usage))
+        });
+        let listed = listed.await.unwrap_or_default();
+        listed.into_iter().flatten().collect()
     }
 
     async fn discard(&self, key: TreeKey, directory: PathBuf) {

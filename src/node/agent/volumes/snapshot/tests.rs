@@ -160,3 +160,66 @@ async fn cgroups_that_a_killed_daemon_left_frozen_are_thawed() {
     node.volumes.pauser.recover().await;
     assert_eq!(fs::read_to_string(&control).unwrap(), "THAWED");
 }
+
+#[tokio::test]
+async fn a_capture_is_handed_to_each_group_until_its_tree_or_its_volume_changes() {
+    let [node] = nodes();
+    let root = create_with_file(&node, "data").await;
+    create_with_file(&node, "uploads").await;
+    let volumes = &node.volumes;
+    let (both, data, uploads) = (
+        group(&["data", "uploads"]),
+        group(&["data"]),
+        group(&["uploads"]),
+    );
+    let captured = volumes.snapshot(&both, SnapshotUse::Backup, Duration::ZERO);
+    volumes.hand_over_snapshot("first", &captured.await.unwrap());
+    fs::write(root.join("file"), "later").unwrap();
+    assert_eq!(
+        content(&volumes.handed_over(&data, "first").await.unwrap()),
+        "first"
+    );
+    assert!(volumes.handed_over(&data, "other").await.is_none());
+
+    fs::rename(&root, root.with_file_name("replaced")).unwrap();
+    fs::create_dir(&root).unwrap();
+    assert!(volumes.handed_over(&data, "first").await.is_none());
+    assert!(volumes.handed_over(&uploads, "first").await.is_some());
+    let later = volumes.snapshot(&uploads, SnapshotUse::Backup, Duration::ZERO);
+    drop(later.await.unwrap());
+    assert!(volumes.handed_over(&uploads, "first").await.is_none());
+}
+
+#[tokio::test]
+async fn the_tree_for_backups_stays_until_its_space_is_needed_or_its_backups_end() {
+    let [node] = nodes();
+    let root = create_with_file(&node, "data").await;
+    let tree = root.with_file_name("snapshot-backup");
+    let (volumes, data) = (&node.volumes, group(&["data"]));
+    let backed_up = BTreeSet::from_iter(data.volumes.clone());
+    let take = || volumes.snapshot(&data, SnapshotUse::Backup, Duration::ZERO);
+    let needs_all_space = || crate::volumes::space::make_room(&root, u64::MAX);
+
+    drop(take().await.unwrap());
+    volumes
+        .release_backup_trees(&backed_up, &data.volumes)
+        .await;
+    assert!(tree.exists());
+    let held = take().await.unwrap();
+    needs_all_space();
+    volumes.hand_over_snapshot("first", &held);
+    drop(held);
+    needs_all_space();
+    assert!(tree.exists());
+    volumes
+        .release_backup_trees(&backed_up, &data.volumes)
+        .await;
+    needs_all_space();
+    assert!(!tree.exists());
+
+    drop(take().await.unwrap());
+    volumes
+        .release_backup_trees(&BTreeSet::new(), &data.volumes)
+        .await;
+    assert!(!tree.exists());
+}

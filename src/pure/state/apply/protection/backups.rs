@@ -28,6 +28,7 @@ impl BackupStatus {
         self.last_requested = Some(at);
         self.is_scheduled = false;
         self.by_operator = false;
+        self.stack_run = None;
     }
 
     /// Records an attempt at the run that is due, or at one that it has replaced.
@@ -255,8 +256,12 @@ impl State {
         node: NodeId,
         name: &str,
         run: u64,
-        outcome: BackupOutcome,
+        mut outcome: BackupOutcome,
     ) {
+        if self.repeat_lost_snapshot(index, name, run, &outcome) {
+            return;
+        }
+        self.warn_of_other_instant(name, run, &mut outcome);
         if self.unbound_protection(name).is_some() {
             self.record_copy_backup(at, node, name, run, outcome);
         } else {
@@ -265,6 +270,7 @@ impl State {
                 record.backup.record(at, run, outcome, records_snapshot)
             });
         }
+        self.record_complete_snapshot(index, name);
         self.mark_source_assignment(index, name);
     }
 

@@ -4,6 +4,7 @@ mod backups;
 mod copies;
 mod destinations;
 mod replicas;
+mod stack_runs;
 
 use std::sync::Arc;
 
@@ -76,9 +77,23 @@ impl State {
                 name,
                 verify,
                 by_operator,
+                shared,
             } => {
                 self.request_backup(index, at, &name, verify, by_operator)?;
+                if let Some(shared) = shared {
+                    for other in shared.volumes.iter().filter(|it| **it != name) {
+                        // One that cannot start must not stop the others. Its own request gives the reason.
+                        let _ = self.request_backup(index, at, other, verify, by_operator);
+                    }
+                    self.share_snapshot(index, &shared);
+                }
             }
+            ProtectionChange::ReportCapture {
+                stack,
+                run,
+                snapshot,
+                problem,
+            } => self.record_capture(index, &stack, run, snapshot.as_ref(), &problem),
             ProtectionChange::RequestClusterBackup {
                 destination,
                 verify,
@@ -175,6 +190,7 @@ impl State {
             PlannedProtection::StartBackup { volume, verify } => {
                 self.start_scheduled_backup(index, at, &volume, verify);
             }
+            PlannedProtection::ShareSnapshot(shared) => self.share_snapshot(index, &shared),
             PlannedProtection::CancelBackup { volume } => self.cancel_backup(index, &volume),
             PlannedProtection::StartClusterBackup {
                 destination,

@@ -8,10 +8,10 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::protection::{Retention, SnapshotCommand};
 use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
-use super::{BackupContext, BackupRun, RepositoryAccess, VolumeProtection};
+use super::{BackupContext, BackupRun, RepositoryAccess, StackRun, VolumeProtection};
 use crate::objects::stack_snapshot::AssignedSnapshot;
 use crate::objects::volume::{AssignedImage, images_of};
-use crate::{ServiceFeature, State};
+use crate::{Feature, ServiceFeature, State};
 
 /// One node's part in replicas and backups. Empty below format level 4.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,9 @@ pub struct AssignedProtection {
     pub replicas: Vec<AssignedReplica>,
     /// The backup runs that are due.
     pub backups: Vec<AssignedBackup>,
+    /// The volumes that this node backs up, whose snapshots it keeps between runs. From format level 6.
+    #[serde(skip_serializing_if = "is_default")]
+    pub backed_up: BTreeSet<String>,
     /// The stack snapshots that this node keeps. It deletes the parts of all others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<AssignedSnapshot>,
@@ -91,6 +94,13 @@ pub struct AssignedBackup {
     /// By volume. Empty if the leader is of an earlier release.
     #[serde(default, skip_serializing_if = "is_default")]
     pub contexts: BTreeMap<String, BackupContext>,
+}
+
+impl AssignedBackup {
+    /// All its volumes have the same.
+    pub fn stack_run(&self) -> Option<&StackRun> {
+        self.contexts.values().next()?.stack_run.as_ref()
+    }
 }
 
 /// What takes a scan of the cluster to find. Reports do not change it.
@@ -172,6 +182,13 @@ impl State {
             assigned
                 .replicas
                 .extend(self.assigned_replica(node, record));
+            if self.supports(Feature::StackBackups)
+                && record.backup.since.is_some()
+                && (self.volume_node(&record.name) == Some(node)
+                    || record.copies.contains_key(&node))
+            {
+                assigned.backed_up.insert(record.name.clone());
+            }
             let source = match self.unbound_protection(&record.name) {
                 Some(record) => self
                     .copies_to_back_up(record)
@@ -312,9 +329,12 @@ impl State {
         }) {
             group.volumes = vec![record.name.clone()];
         }
-        let same = assigned
-            .iter()
-            .position(|it| it.group == group && it.run == run && it.retention == policy.retention);
+        let same = assigned.iter().position(|it| {
+            it.group == group
+                && it.run == run
+                && it.retention == policy.retention
+                && it.stack_run() == record.backup.stack_run.as_ref()
+        });
         let context = (record.name.clone(), self.backup_context(record, node));
         match same {
             Some(position) => {

@@ -9,7 +9,7 @@ use swarmr_spec::protection::{
 };
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 
-use super::ImageBackups;
+use super::{BackupSnapshot, ImageBackups, StackVolumes};
 use crate::State;
 use crate::objects::drill::DrillStep;
 use crate::objects::stack_snapshot::StackSnapshot;
@@ -78,6 +78,17 @@ pub enum ProtectionChange {
         /// Whether the client is not an admin, so that the run displaces no backup.
         #[serde(default, skip_serializing_if = "is_default")]
         by_operator: bool,
+        /// The volumes of its stack that start a run too, and share its snapshot. They include `name`.
+        #[serde(default, skip_serializing_if = "is_default")]
+        shared: Option<StackVolumes>,
+    },
+    /// The leader's report on its attempt to capture the volumes of a stack's run. Those that are not in
+    /// `snapshot` are backed up alone, because of `problem`.
+    ReportCapture {
+        stack: String,
+        run: u64,
+        snapshot: Option<BackupSnapshot>,
+        problem: String,
     },
     RequestClusterBackup {
         destination: String,
@@ -217,6 +228,8 @@ pub enum PlannedProtection {
         volume: String,
         verify: bool,
     },
+    /// Makes the runs that this entry has started for these volumes share a snapshot.
+    ShareSnapshot(StackVolumes),
     /// Withdraws the run of a volume that is no longer backed up.
     CancelBackup {
         volume: String,
@@ -266,6 +279,16 @@ impl ProtectionChange {
         )
     }
 
+    pub(crate) fn is_stack_backup(&self) -> bool {
+        let is_shared = |it: &PlannedProtection| matches!(it, PlannedProtection::ShareSnapshot(_));
+        match self {
+            Self::RequestBackup { shared, .. } => shared.is_some(),
+            Self::ReportCapture { .. } => true,
+            Self::Plan(changes) => changes.iter().any(is_shared),
+            _ => false,
+        }
+    }
+
     /// Returns whether only a manager's daemon proposes it.
     pub const fn is_internal(&self) -> bool {
         if let Self::Drill { step, .. } = self {
@@ -276,6 +299,7 @@ impl ProtectionChange {
             Self::RepositoryPrepared { .. }
                 | Self::ReportClusterBackup { .. }
                 | Self::ReportImages { .. }
+                | Self::ReportCapture { .. }
                 | Self::Report { .. }
                 | Self::RecordSnapshot(_)
                 | Self::Plan(_)

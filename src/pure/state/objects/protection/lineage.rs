@@ -7,7 +7,7 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::protection::BackupPolicy;
 use swarmr_spec::{NodeId, Timestamp};
 
-use super::{Destination, VolumeProtection};
+use super::{Destination, StackRun, VolumeProtection};
 use crate::State;
 
 /// A cluster between two restores or recoveries. Log indexes are comparable only within one.
@@ -99,6 +99,10 @@ pub struct BackupContext {
     /// Whatever it would keep is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_policy: Option<BackupPolicy>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack_run: Option<StackRun>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack_snapshot_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,6 +166,8 @@ impl State {
                 .cluster()
                 .and_then(|it| it.spec.backup_policy())
                 .cloned(),
+            stack_run: record.backup.stack_run.clone(),
+            stack_snapshot_at: record.backup.stack_snapshot_at,
         }
     }
 }

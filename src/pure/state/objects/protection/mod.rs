@@ -38,7 +38,7 @@ pub use failover::FailoverPlan;
 pub use images::{ImageBackup, ImageBackups};
 pub use lineage::{BackupContext, DestinationAccess, RestoredBackup, Timeline};
 pub use repository::{RepositoryAccess, UnpreparedRepository};
-pub use stack_run::{BackupSnapshot, CaptureStage, ReleaseStamp, StackRun};
+pub use stack_run::{BackupSnapshot, CaptureStage, ReleaseStamp, StackRun, StackVolumes};
 
 /// A place outside the cluster that stores backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,15 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, Timestamp};
 
 use super::{BackupStatus, VolumeProtection};
-use crate::State;
+use crate::objects::volume::VolumeUse;
+use crate::{Service, State};
+
+/// The volumes of a stack whose runs start together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackVolumes {
+    pub stack: String,
+    pub volumes: BTreeSet<String>,
+}
 
 /// A volume's part in the run of its stack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,26 +102,65 @@ impl State {
             .or_else(|| self.unbound_protection(volume).and_then(only_copy))
     }
 
-    /// Returns the stack whose snapshots include a volume's backups: the first by name that mounts it.
+    /// Returns the node on which the leader can capture a volume now. Not for `apply`.
+    pub fn capture_node(&self, volume: &str) -> Option<NodeId> {
+        let node = self.backup_node(volume)?;
+        let is_settled =
+            self.volume_binding(volume).is_none() || self.snapshot_source(volume) == Some(node);
+        let is_plain = self.reported_copy(volume, node).is_some_and(|it| {
+            !it.shared && it.host_path.is_none() && matches!(it.driver.as_str(), "" | "local")
+        });
+        (is_settled && is_plain).then_some(node)
+    }
+
+    /// Returns the stack whose snapshots include a volume's backups: the first by name that writes to it.
     /// Not for `apply`.
     pub fn backup_stack(&self, volume: &str) -> Option<String> {
         self.backup_policy(volume)?;
         self.backup_node(volume)?;
         let users = self.volume_users(volume).into_iter();
-        let stacks = users.filter_map(|(service, _)| service.spec.stack().map(str::to_owned));
+        let stacks = users
+            .filter(|(service, used)| self.is_own_data(service, used))
+            .filter_map(|(service, _)| service.spec.stack().map(str::to_owned));
         stacks.min()
     }
 
-    /// Returns the names of the volumes that a stack's services mount. Not for `apply`.
-    pub fn mounted_volumes(&self, stack: &str) -> BTreeSet<String> {
-        let services = self.stack_services(stack);
-        let slots = services.flat_map(|service| self.declared_volumes(service));
-        slots.flatten().map(|it| it.used.name).collect()
+    /// Returns the volumes that a stack's services write to, whether or not they exist. Not for `apply`.
+    pub fn written_volumes(&self, stack: &str) -> BTreeSet<String> {
+        let mut volumes = BTreeSet::new();
+        for service in self.stack_services(stack) {
+            let declared = self.declared_volumes(service).into_iter().flatten();
+            let own = declared.filter(|it| self.is_own_data(service, &it.used));
+            volumes.extend(own.map(|it| it.used.name));
+        }
+        volumes
+    }
+
+    fn is_own_data(&self, service: &Service, used: &VolumeUse) -> bool {
+        used.writable && self.namespace_of(&used.name) == self.namespace_of(service.name())
+    }
+
+    /// Returns the volumes that share the snapshot of a requested backup of `volume`: those of its stack that
+    /// are requested with it, and the others that their tasks mount under the same policy. Not for `apply`.
+    pub fn shared_backup(
+        &self,
+        volume: &str,
+        is_requested: &dyn Fn(&str) -> bool,
+    ) -> Option<StackVolumes> {
+        let stack = self.backup_stack(volume)?;
+        let mut volumes = self.backed_up_volumes(&stack);
+        volumes.retain(|name| {
+            self.protection_group(name).iter().any(|other| {
+                (other == volume || is_requested(other))
+                    && self.backup_policy(other) == self.backup_policy(name)
+            })
+        });
+        Some(StackVolumes { stack, volumes })
     }
 
     /// Returns the volumes that a complete stored snapshot of a stack has. Not for `apply`.
     pub fn backed_up_volumes(&self, stack: &str) -> BTreeSet<String> {
-        let mut volumes = self.mounted_volumes(stack);
+        let mut volumes = self.written_volumes(stack);
         volumes.retain(|name| self.backup_stack(name).as_deref() == Some(stack));
         volumes
     }

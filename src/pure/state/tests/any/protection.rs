@@ -162,6 +162,7 @@ fn some_request([a, b, c, d, e, _]: [u8; 6]) -> ProtectionChange {
             name,
             verify,
             by_operator: false,
+            shared: None,
         },
         5 => ProtectionChange::RequestSync { name },
         6 => ProtectionChange::ContentReplaced { name, node },

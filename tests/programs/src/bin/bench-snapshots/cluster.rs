@@ -18,7 +18,7 @@ const FREEZER_POLL: Duration = Duration::from_millis(2);
 /// An interval that never passes.
 const ON_REQUEST: Duration = Duration::from_secs(24 * 3600);
 const UPDATE_LIMIT: Duration = Duration::from_secs(300);
-const MIB: f64 = 1_048_576.0;
+pub(crate) const MIB: f64 = 1_048_576.0;
 
 /// Services start on `source`. `holder` is the manager, and gets the replica.
 pub(crate) struct Cluster<'a> {
@@ -224,7 +224,7 @@ impl<'a> Cluster<'a> {
     }
 }
 
-fn number_after(table: &str, key: &str) -> Result<f64> {
+pub(crate) fn number_after(table: &str, key: &str) -> Result<f64> {
     let rest = table
         .lines()
         .find_map(|line| line.trim_start().strip_prefix(key));

@@ -16,7 +16,7 @@ use crate::{Options, Rows, millis};
 
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// Stands for the rest of an interval. Nodes distrust change times of the last two seconds.
-const REST: Duration = Duration::from_millis(2_100);
+pub(crate) const REST: Duration = Duration::from_millis(2_100);
 /// One in this many pages of the large file changes in each round.
 const PAGE_STRIDE: u64 = 100;
 const FILES_PER_DIRECTORY: u64 = 1_000;
@@ -95,7 +95,7 @@ pub(crate) fn measure_many_files(
 }
 
 /// Starts the service, and returns the directory of its volume.
-fn start_writer(cluster: &Cluster<'_>) -> Result<PathBuf> {
+pub(crate) fn start_writer(cluster: &Cluster<'_>) -> Result<PathBuf> {
     let images = image_archive()?;
     cluster.hosts.each(|host| host.load_images(&images))?;
     cluster.create_service(REPLICATED, &[IMAGE_TOOLS, "sh", "-c", WRITER])?;

@@ -1,5 +1,6 @@
-//! The cost of replicating a volume. `scripts/bench snapshots` explains the method and the rows.
+//! The cost of replicating and backing up a volume. `scripts/bench snapshots` explains the method and the rows.
 
+mod backups;
 mod cluster;
 mod database;
 mod files;
@@ -23,10 +24,11 @@ const FILE_SYSTEMS: [(&str, FileSystem); 3] = [
     ("btrfs", FileSystem::Btrfs),
     ("ext4", FileSystem::Ext4),
 ];
-const PARTS: [(&str, Part); 3] = [
+const PARTS: [(&str, Part); 4] = [
     ("postgres", database::measure),
     ("reads", files::measure_large_file),
     ("files", files::measure_many_files),
+    ("backups", backups::measure),
 ];
 const LOADS: [(&str, Load); 2] = [("full", Load::Full), ("fixed", Load::Fixed)];
 
