@@ -96,7 +96,7 @@ impl Subject {
                     Work::Failover { .. } => "volume failover",
                 };
                 let names = Vec::from_iter(spec.work.copies().into_iter().map(|(name, _)| name));
-                Self::new(action, &"", &names.join(", "))
+                Self::new(action, &"", names.join(", "))
             }
             OperationChange::Cancel { id } => Self::new("operation cancel", id, ""),
             OperationChange::Advance { .. } => Self::new("manage", &"", ""),
