@@ -24,5 +24,5 @@ mod writer;
 pub use error::{Error, Result};
 pub use group::{open_to_all, set_group};
 pub use sub_path::open_sub_path;
-pub use sync::{has_reflinks, mirror};
+pub use sync::{copy_durably, flush_tree, has_reflinks, mirror, shares_blocks};
 pub use walk::{TreeSize, TreeUsage, allocated, disk_usage, is_empty, tree_size};

@@ -2,18 +2,48 @@
 //! the file system also writes the data of every other service.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use rustix::fs::OFlags;
 
 use super::extents::write_back;
-use super::settle::tracks_changes;
+use super::settle::{XFS, tracks_changes};
 use crate::error::{Context as _, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
+use crate::walk::walk;
 use crate::writer::Writer;
 
 /// Each entry may flush the disk's cache, so more of them cost more than one `syncfs`.
 const ENTRIES_MAX: usize = 256;
+
+/// Makes a whole tree durable, which nothing else changes.
+pub fn flush_tree(root: &Path) -> Result<()> {
+    let top = Inode::root(root)?;
+    if !rustix::fs::fstatfs(&top).is_ok_and(|disk| disk.f_type as u32 == XFS) {
+        let mut unflushed = Unflushed::default();
+        walk(&top, &mut |visit| {
+            unflushed.add(visit.path);
+            Ok(())
+        })?;
+        return unflushed.flush(&top);
+    }
+    // Shared blocks are on the disk already, so this finds little.
+    walk(&top, &mut |visit| {
+        if visit.inode.stat.is_file() && visit.inode.stat.len() > 0 {
+            let file = visit.inode.open(OFlags::RDONLY);
+            file.and_then(|file| write_back(&file))
+                .context("flush", visit.path)?;
+        }
+        Ok(())
+    })?;
+    // XFS writes its log in order, so flushing one more change flushes all before it.
+    let directory = top.file();
+    directory
+        .set_permissions(top.stat.permissions())
+        .and_then(|()| directory.sync_all())
+        .context("flush", root.display())
+}
 
 /// The entries that may differ from what is on disk.
 #[derive(Debug, Default)]

@@ -20,7 +20,10 @@ mod target;
 pub(crate) mod wire;
 
 pub use checksums::{find_damaged_file, tree_stamp};
-pub use mirror::{Mirror, MirrorOptions, Preparation, has_reflinks, mirror};
+pub use flush::flush_tree;
+pub use mirror::{
+    Mirror, MirrorOptions, Preparation, copy_durably, has_reflinks, mirror, shares_blocks,
+};
 pub use source::{Round, Source};
 pub use target::{Progress, Summary, Target};
 pub use wire::PROTOCOL_VERSION;

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use sha2::{Digest as _, Sha256};
@@ -19,10 +20,16 @@ use swarmr_state::objects::volume::CopyRecord;
 use swarmr_volume::Error;
 use swarmr_volume::archive::Staged;
 use tokio::io::{ReadHalf, WriteHalf};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::backup_restore::BackupSource;
 use super::blocking::{self, Waiter};
+use super::kept::PartName;
+use super::snapshot::CaptureRequest;
 use super::{Claim, Conflict, Purpose, Volumes, data_directory};
+
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 struct RestoreRequest {
     volume: String,
@@ -30,8 +37,16 @@ struct RestoreRequest {
     stop: bool,
     /// Whether to replace the content of a volume that is not empty.
     force: bool,
-    /// `None` if the manager sends an archive.
-    backup: Option<BackupSource>,
+    /// The snapshot of which the replaced content becomes a part.
+    keep_as: Option<String>,
+}
+
+/// Where a restore copies the content from.
+enum Source {
+    /// The manager sends an archive.
+    Upload,
+    Backup(BackupSource),
+    Snapshot(PartName),
 }
 
 pub(super) fn archive_error(error: Error) -> ArchiveError {
@@ -55,6 +70,29 @@ impl ManagerStream {
 
     async fn receive(&self) -> io::Result<ArchiveMessage> {
         framing::receive(&mut *self.reader.lock().await).await
+    }
+
+    /// Runs `work`, and sends `Progress` meanwhile. Drops it once the manager is gone.
+    pub(super) async fn while_working<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
+        let finished = CancellationToken::new();
+        let working = async {
+            let result = work.await;
+            finished.cancel();
+            Ok::<_, io::Error>(result)
+        };
+        // It is not dropped when the work ends, because a message must be sent whole.
+        let reporting = async {
+            let progress = ArchiveMessage::Progress { done: 0, total: 0 };
+            while finished
+                .run_until_cancelled(sleep(KEEP_ALIVE_INTERVAL))
+                .await
+                .is_some()
+            {
+                self.send(&progress).await?;
+            }
+            Ok::<_, io::Error>(())
+        };
+        tokio::try_join!(working, reporting).map(|(result, ())| result)
     }
 
     /// Reports the running containers that mount the volume, and waits for the manager's `Proceed`.
@@ -95,33 +133,90 @@ impl Volumes {
                     volume,
                     stop,
                     force,
+                    keep_as,
                 } => {
                     let request = RestoreRequest {
                         volume,
                         stop,
                         force,
-                        backup: None,
+                        keep_as,
                     };
-                    self.restore(&request, &manager).await
+                    self.restore(&request, &Source::Upload, &manager).await
                 }
                 ArchiveMessage::RestoreBackup {
                     volume,
                     repository,
-                    backup,
+                    backup: id,
                     stop,
                     force,
+                    keep_as,
                 } => {
-                    let backup = Some(BackupSource {
-                        repository,
-                        id: backup,
-                    });
                     let request = RestoreRequest {
                         volume,
                         stop,
                         force,
-                        backup,
+                        keep_as,
                     };
-                    self.restore(&request, &manager).await
+                    let source = Source::Backup(BackupSource { repository, id });
+                    self.restore(&request, &source, &manager).await
+                }
+                ArchiveMessage::RestoreSnapshot {
+                    volume,
+                    snapshot,
+                    source,
+                    stop,
+                    force,
+                    keep_as,
+                } => {
+                    let request = RestoreRequest {
+                        volume,
+                        stop,
+                        force,
+                        keep_as,
+                    };
+                    let source = Source::Snapshot(PartName {
+                        snapshot,
+                        volume: source,
+                    });
+                    self.restore(&request, &source, &manager).await
+                }
+                ArchiveMessage::RestoreDeleted {
+                    volume,
+                    id,
+                    stop,
+                    force,
+                    keep_as,
+                } => {
+                    let request = RestoreRequest {
+                        volume,
+                        stop,
+                        force,
+                        keep_as,
+                    };
+                    self.restore_deleted(&request, id, &manager).await
+                }
+                ArchiveMessage::SendSnapshot { snapshot, volume } => {
+                    self.send_part(&PartName { snapshot, volume }, &manager)
+                        .await
+                }
+                ArchiveMessage::MeasureSnapshot { volumes } => {
+                    let cost = self.measure_snapshot(volumes).await;
+                    let reply = cost.map_or_else(ArchiveMessage::Error, ArchiveMessage::Measured);
+                    return manager.send(&reply).await;
+                }
+                ArchiveMessage::Capture {
+                    id,
+                    groups,
+                    purpose,
+                    walks_all,
+                } => {
+                    let request = CaptureRequest {
+                        id,
+                        groups,
+                        purpose,
+                        walks_all,
+                    };
+                    self.serve_capture(request, &manager).await
                 }
                 ArchiveMessage::CheckTask { task, command } => {
                     self.check_drill_task(task, &command, &manager).await
@@ -258,13 +353,10 @@ impl Volumes {
         }
     }
 
-    async fn restore(
-        &self,
-        request: &RestoreRequest,
-        manager: &ManagerStream,
-    ) -> Result<(), ArchiveError> {
+    /// Claims the volume, unless a container that the manager will not stop mounts it.
+    async fn claim_for_restore(&self, request: &RestoreRequest) -> Result<Claim, ArchiveError> {
         let name = request.volume.as_str();
-        let claim = Arc::new(self.claim_for_writing(name).await?);
+        let claim = self.claim_for_writing(name).await?;
         let running = self
             .running_users(name)
             .await
@@ -278,6 +370,57 @@ impl Volumes {
             }
             _ => check_stoppable(name, &running)?,
         }
+        Ok(claim)
+    }
+
+    async fn restore_deleted(
+        &self,
+        request: &RestoreRequest,
+        id: String,
+        manager: &ManagerStream,
+    ) -> Result<(), ArchiveError> {
+        let name = request.volume.as_str();
+        let _claim = self.claim_for_restore(request).await?;
+        self.check_not_moving(name)?;
+        let mut is_repeated = false;
+        if let Some(snapshot) = request.keep_as.clone() {
+            let volume = name.to_owned();
+            let replaced = PartName { snapshot, volume };
+            is_repeated = self.find_part(&replaced).await?.is_some();
+        }
+        let entry = match self.find_entry(id.clone()).await {
+            Ok(entry) if entry.manifest.volume.name == name => Some(entry),
+            Ok(_) => {
+                let reason = format!("the deleted data {id} is not that of volume {name}");
+                return Err(ArchiveError::Invalid(reason));
+            }
+            Err(_) if is_repeated => None,
+            Err(error) => return Err(ArchiveError::NotFound(error.to_string())),
+        };
+        if entry.is_some() && !request.force {
+            self.replaceable(name, false).await?;
+        }
+        let running = Vec::new();
+        manager.send(&ArchiveMessage::Ready { running }).await?;
+        // A task that waits for the volume must not start between its creation and the exchange.
+        let hold = self.claim_for_archive(name, Purpose::HoldTasks)?;
+        manager.synchronize(&[]).await?;
+        if let Some(entry) = entry {
+            self.bring_back(&entry, request.force, request.keep_as.as_deref())
+                .await?;
+        }
+        drop(hold);
+        Ok(manager.send(&ArchiveMessage::Proceed).await?)
+    }
+
+    async fn restore(
+        &self,
+        request: &RestoreRequest,
+        source: &Source,
+        manager: &ManagerStream,
+    ) -> Result<(), ArchiveError> {
+        let name = request.volume.as_str();
+        let claim = Arc::new(self.claim_for_restore(request).await?);
         if is_drill_object(name) {
             // The leader could not find an anonymous volume that a killed daemon has left.
             self.runtime
@@ -286,7 +429,7 @@ impl Volumes {
         }
         if let Some(root) = self.replaceable(name, request.force).await? {
             return self
-                .restore_via_staging(root, request, claim, manager)
+                .restore_via_staging(root, request, source, claim, manager)
                 .await;
         }
         // Tasks that wait for the volume would start as soon as it exists, so it is created last.
@@ -299,7 +442,7 @@ impl Volumes {
             .await?;
         let result = match data_directory(&created) {
             Ok(root) => {
-                self.restore_via_staging(root, request, claim.clone(), manager)
+                self.restore_via_staging(root, request, source, claim.clone(), manager)
                     .await
             }
             Err(reason) => Err(reason.into()),
@@ -326,27 +469,29 @@ impl Volumes {
         Ok(Some(root))
     }
 
-    /// Extracts the archive or backup next to `root`, and then atomically exchanges that
+    /// Puts the new content next to `root`, and then atomically exchanges that
     /// directory with the volume's.
     async fn restore_via_staging(
         &self,
         root: PathBuf,
         request: &RestoreRequest,
+        source: &Source,
         claim: Arc<Claim>,
         manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
         let name = request.volume.as_str();
         let running = Vec::new();
         manager.send(&ArchiveMessage::Ready { running }).await?;
-        let staged = Arc::new(match &request.backup {
-            Some(backup) => backup.extract(root, manager).await?,
-            None => extract_upload(root, claim.clone(), manager).await?,
+        let staged = Arc::new(match source {
+            Source::Backup(backup) => backup.extract(root, manager).await?,
+            Source::Snapshot(part) => self.stage_part(part, root, claim.clone(), manager).await?,
+            Source::Upload => extract_upload(root, claim.clone(), manager).await?,
         });
         let committed = async {
             let hold = self.claim_for_archive(name, Purpose::HoldTasks)?;
             manager.synchronize(&[]).await?;
             self.check_unused(name).await?;
-            self.commit(staged.clone(), name, request.force).await?;
+            self.commit(staged.clone(), request).await?;
             drop(hold);
             // Let the manager restart the services while the volume's previous files are still
             // being removed.
@@ -365,16 +510,18 @@ impl Volumes {
     async fn commit(
         &self,
         staged: Arc<Staged>,
-        name: &str,
-        force: bool,
+        request: &RestoreRequest,
     ) -> Result<(), ArchiveError> {
+        let name = request.volume.as_str();
         let _listing_guard = self.listing.lock().await;
-        let is_new = self.replaceable(name, force).await?.is_none();
+        let is_new = self.replaceable(name, request.force).await?.is_none();
         let volume = self
             .runtime
             .create_volume(&EngineVolume::local(name))
             .await?;
-        let replaced = self.replace_content(&volume, staged).await;
+        let replaced = self
+            .replace_content(&volume, staged, request.keep_as.as_deref())
+            .await;
         if replaced.is_err() && is_new {
             self.runtime.remove_volume(name).await?;
         }

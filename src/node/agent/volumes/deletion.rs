@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, future};
 
 use swarmr_protocol::replica::ReplicatedVolume;
@@ -19,6 +19,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::catalog::sizes;
+use super::kept::PartName;
 use super::trash::{Entry, Manifest, Trash};
 use super::{Purpose, Volumes, data_directory};
 use crate::node::activity::record_attempt;
@@ -45,7 +46,10 @@ impl Volumes {
 
     pub async fn handle_deletion(&self, request: DeletionRequest) -> Result<(), RuntimeError> {
         match request {
-            DeletionRequest::RemoveNow { name } => self.remove_volume(&name, false).await,
+            DeletionRequest::RemoveNow { name } => {
+                self.remove_volume(&name, false).await?;
+                self.purge_parts(name).await
+            }
             DeletionRequest::Purge { id } => self.purge(id).await,
             DeletionRequest::Undelete { id, replace } => self.undelete(id, replace).await,
         }
@@ -154,6 +158,15 @@ impl Volumes {
             .await
             .pop()
             .flatten();
+        self.sized_manifest(volume, reason, size)
+    }
+
+    pub(super) fn sized_manifest(
+        &self,
+        volume: &EngineVolume,
+        reason: DeletionReason,
+        size: Option<u64>,
+    ) -> Manifest {
         Manifest {
             volume: DeletedVolume {
                 id: format!("{:012x}", rand::random::<u64>() >> 16),
@@ -167,7 +180,40 @@ impl Volumes {
             labels: volume.labels.clone(),
             options: volume.options.clone(),
             is_anonymous: false,
+            snapshot: None,
+            is_snapshot_only: false,
+            successor: None,
         }
+    }
+
+    /// Makes content that is about to be replaced the volume's part of the snapshot `keep_as`, unless it
+    /// has one. `deleted` is its manifest if it is kept as a deleted volume.
+    async fn with_snapshot(
+        &self,
+        volume: &EngineVolume,
+        deleted: Option<Manifest>,
+        keep_as: Option<&str>,
+    ) -> Result<Option<Manifest>, RuntimeError> {
+        let Some(snapshot) = keep_as else {
+            return Ok(deleted);
+        };
+        let name = PartName {
+            snapshot: snapshot.to_owned(),
+            volume: volume.name.clone(),
+        };
+        if self.find_part(&name).await?.is_some() {
+            return Ok(deleted);
+        }
+        let is_snapshot_only = deleted.is_none();
+        let manifest = match deleted {
+            Some(manifest) => manifest,
+            None => self.manifest(volume, DeletionReason::Replaced).await,
+        };
+        Ok(Some(Manifest {
+            snapshot: Some(name.snapshot),
+            is_snapshot_only,
+            ..manifest
+        }))
     }
 
     /// Replaces a volume's content with an extracted archive, and sets the previous content aside.
@@ -175,6 +221,7 @@ impl Volumes {
         &self,
         volume: &EngineVolume,
         staged: Arc<Staged>,
+        keep_as: Option<&str>,
     ) -> Result<(), RuntimeError> {
         let root = volume.mountpoint.clone();
         let manifest = if self.keeps_deleted_data() {
@@ -183,12 +230,17 @@ impl Volumes {
         } else {
             None
         };
-        let Some(manifest) = manifest else {
+        let Some(manifest) = self.with_snapshot(volume, manifest, keep_as).await? else {
             return run_blocking(move || staged.commit(&root).map_err(io::Error::other)).await;
         };
         self.with_trash(move |trash| {
-            let entry =
-                trash.add_replacement(manifest.clone(), &root, |data| staged.persist(data))?;
+            // Until the exchange, the entry has the new content.
+            let interim = Manifest {
+                snapshot: None,
+                is_snapshot_only: false,
+                ..manifest.clone()
+            };
+            let entry = trash.add_replacement(interim, &root, |data| staged.persist(data))?;
             trash.exchange(&entry, &root, Some(manifest))
         })
         .await?;
@@ -243,18 +295,32 @@ impl Volumes {
     }
 
     async fn undelete(&self, id: String, replace: bool) -> Result<(), RuntimeError> {
-        let Entry { manifest, .. } = self.find_entry(id.clone()).await?;
+        let entry = self.find_entry(id).await?;
+        let manifest = &entry.manifest;
         let name = manifest.volume.name.as_str();
         self.check_not_moving(name)?;
         let _claim = self.claim_for_writing(name).await?;
         // A task that waits for the volume must not start between its creation and the exchange.
         let _hold = self.claims.claim(name, Purpose::HoldTasks)?;
+        self.bring_back(&entry, replace, None).await
+    }
+
+    /// Moves deleted data back into its volume, which the caller has claimed and holds.
+    pub(super) async fn bring_back(
+        &self,
+        entry: &Entry,
+        replace: bool,
+        keep_as: Option<&str>,
+    ) -> Result<(), RuntimeError> {
+        let manifest = &entry.manifest;
+        let name = manifest.volume.name.as_str();
+        let id = manifest.volume.id.clone();
         self.check_unused(name).await?;
 
         let _listing_guard = self.listing.lock().await;
         let desired = EngineVolume {
-            labels: manifest.labels,
-            options: manifest.options,
+            labels: manifest.labels.clone(),
+            options: manifest.options.clone(),
             ..EngineVolume::local(name)
         };
         let volume = self.runtime.create_volume(&desired).await?;
@@ -272,6 +338,7 @@ impl Volumes {
                 "volume {name} exists and is not empty; use --force to set its content aside"
             )));
         }
+        let present = self.with_snapshot(&volume, present, keep_as).await?;
         self.with_trash(move |trash| {
             let entry = trash.find(&id).cloned().ok_or_else(|| no_such_entry(&id))?;
             trash.exchange(&entry, &root, present)
@@ -281,18 +348,23 @@ impl Volumes {
         Ok(self.reset_record(&volume).await?)
     }
 
-    async fn find_entry(&self, id: String) -> Result<Entry, RuntimeError> {
+    pub(super) async fn find_entry(&self, id: String) -> Result<Entry, RuntimeError> {
         self.with_trash(move |trash| trash.find(&id).cloned().ok_or_else(|| no_such_entry(&id)))
             .await
     }
 
     /// Deletes an entry with its files. Succeeds if it does not exist.
     async fn purge(&self, id: String) -> Result<(), RuntimeError> {
-        self.with_trash(move |trash| match trash.find(&id).cloned() {
-            Some(entry) => trash.remove(&entry),
-            None => Ok(()),
-        })
-        .await?;
+        let purged = self.with_trash(move |trash| match trash.find(&id).cloned() {
+            Some(entry) => trash.remove(&entry).map(|()| Some(entry.manifest.volume)),
+            None => Ok(None),
+        });
+        let purged = purged.await?;
+        if let Some(removed) = purged.filter(|it| it.reason == DeletionReason::Removed)
+            && self.runtime.inspect_volume(&removed.name).await?.is_none()
+        {
+            self.purge_parts(removed.name).await?;
+        }
         self.report_changed.notify_one();
         self.delete_garbage().await
     }
@@ -307,11 +379,17 @@ impl Volumes {
         node_description: watch::Sender<NodeDescription>,
     ) {
         let sweeping = async {
+            let mut is_first = true;
             loop {
                 // A clock that has jumped ahead must not shorten the retention.
                 let is_clock_wrong = node_description.borrow().condition.clock_ahead.is_some();
                 let mut failure = None;
-                let delay = match self.sweep(is_clock_wrong).await {
+                let sweep = self.sweep(is_clock_wrong).await;
+                if sweep.is_ok() && std::mem::take(&mut is_first) {
+                    // A process that was killed may have left some.
+                    self.discard_unfinished_captures().await;
+                }
+                let delay = match sweep {
                     Ok(Sweep::Empty) => None,
                     Ok(Sweep::RemovedOne) => Some(EVICTION_INTERVAL),
                     Ok(Sweep::NothingDue) | Err(RuntimeError::Unavailable(_)) => {
@@ -347,17 +425,31 @@ impl Volumes {
         self.delete_garbage().await?;
         let retention = self.assigned.lock().retention.filter(|_| !is_clock_wrong);
         let now = self.clock.now();
+        let snapshots = self.retention.clone();
         let sweep = self.with_trash(move |trash| {
-            let Some(oldest) = trash.oldest().cloned() else {
+            if trash.entries().is_empty() {
                 return Ok(Sweep::Empty);
+            }
+            let expired_until = retention.map(|it| now + Nanos(-it.0));
+            let due = snapshots
+                .lock()
+                .next_due(trash, Instant::now(), expired_until);
+            if let Some(part) = due {
+                return trash.release_part(&part).map(|()| Sweep::RemovedOne);
+            }
+            let oldest = trash.deleted().find(|it| !snapshots.lock().is_in_use(it));
+            let Some(oldest) = oldest.cloned() else {
+                return Ok(Sweep::NothingDue);
             };
             let volume = &oldest.manifest.volume;
             let has_expired = retention.is_some_and(|it| now - volume.deleted_at >= it);
             if !has_expired && !Disk::of(&oldest.data()).is_some_and(Disk::is_low) {
                 return Ok(Sweep::NothingDue);
             }
-            trash.remove(&oldest)?;
-            if !has_expired {
+            if has_expired {
+                trash.expire(&oldest)?;
+            } else {
+                trash.remove(&oldest)?;
                 trash.record_eviction(volume.clone());
             }
             Ok(Sweep::RemovedOne)
@@ -370,7 +462,7 @@ impl Volumes {
         Ok(sweep)
     }
 
-    async fn delete_garbage(&self) -> Result<(), RuntimeError> {
+    pub(super) async fn delete_garbage(&self) -> Result<(), RuntimeError> {
         // A sweep must not evict more while the space of a purged entry is still being freed.
         let _deleting = self.deleting.lock().await;
         let garbage: Vec<PathBuf> = self.with_trash(|trash| Ok(trash.take_garbage())).await?;

@@ -7,6 +7,7 @@
 //! or more rounds of incremental copying.
 //! `snapshot` captures volumes at one instant, for `replica`, which keeps copies on other nodes, and
 //! for `backup`, which uploads them with restic. `reports` passes the results to the session.
+//! `kept` has this node's parts of stack snapshots.
 //! `import` takes over the data of a Docker Compose project.
 //! `archive` serves tar archives and restores. `records` decides whether a copy may be used or
 //! overwritten, and `claims` keeps conflicting operations apart. The file operations are in the
@@ -25,6 +26,7 @@ mod claims;
 mod conflict;
 mod deletion;
 mod import;
+mod kept;
 mod pause;
 mod receive;
 mod records;
@@ -107,6 +109,7 @@ pub struct Volumes {
     /// The engine's directory of volumes, once the engine has named it.
     directory: OnceLock<PathBuf>,
     trash: OnceCell<Arc<tokio::sync::Mutex<Trash>>>,
+    retention: Arc<Mutex<kept::Retention>>,
     /// Wakes the task that purges the trash.
     sweep_due: Notify,
     /// Held while the files of purged volumes are deleted.
@@ -155,6 +158,7 @@ impl Volumes {
             report_changed: Notify::new(),
             directory: OnceLock::new(),
             trash: OnceCell::new(),
+            retention: Arc::default(),
             sweep_due: Notify::new(),
             deleting: tokio::sync::Mutex::default(),
             listing: tokio::sync::Mutex::default(),
@@ -184,6 +188,7 @@ impl Volumes {
     pub(crate) fn assign_protection(&self, protection: &AssignedProtection) {
         self.forget_withdrawn_reports(protection);
         self.assign_replicas(protection);
+        self.assign_snapshots(&protection.snapshots);
         self.backups.assign(protection);
     }
 

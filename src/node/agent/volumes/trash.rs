@@ -3,16 +3,20 @@
 //! Each entry is a directory with the data in `_data` and its description in `manifest.json`. Data
 //! arrives and leaves by renaming, so it is always either in its volume or in a complete entry.
 //! What a restore replaces on another disk stays there, and `_data` is a symbolic link to it.
+//!
+//! An entry can also be a volume's part of a stack snapshot, or only that. It stays until both have ended.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{CWD, RenameFlags};
 use serde::{Deserialize, Serialize};
 use swarmr_os::file::{PRIVATE, write_atomically};
+use swarmr_state::objects::stack_snapshot::SnapshotPart;
 use swarmr_state::objects::volume::{DeletedVolume, DeletedVolumes};
 
 pub(super) const DIRECTORY: &str = "swarmr-deleted-volumes";
@@ -34,15 +38,46 @@ pub(super) struct Manifest {
     /// Whether it is the data of an anonymous volume, which has ended with its container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_anonymous: bool,
+    /// The ID of the stack snapshot of which it is a part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) snapshot: Option<String>,
+    /// Whether it is not a deleted volume as well.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_snapshot_only: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) successor: Option<Box<Successor>>,
+}
+
+/// The manifest that counts once an exchange has brought in the directory with this inode. It is written
+/// beforehand, so that a daemon that is killed in between takes neither content for the other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Successor {
+    inode: u64,
+    manifest: Manifest,
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     directory: PathBuf,
     pub(super) manifest: Manifest,
+    /// Counts the copies of this value.
+    copies: Arc<()>,
 }
 
 impl Entry {
+    fn new(directory: PathBuf, manifest: Manifest) -> Self {
+        Self {
+            directory,
+            manifest,
+            copies: Arc::default(),
+        }
+    }
+
+    /// Returns whether a reader holds a copy of this entry of the trash.
+    pub(super) fn is_being_read(&self) -> bool {
+        Arc::strong_count(&self.copies) > 1
+    }
+
     pub(super) fn data(&self) -> PathBuf {
         self.directory.join(DATA)
     }
@@ -111,12 +146,15 @@ impl Trash {
             return;
         }
         let manifest = fs::read(directory.join(MANIFEST))
-            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+            .and_then(|bytes| Ok(serde_json::from_slice::<Manifest>(&bytes)?));
         match manifest {
-            Ok(manifest) => self.entries.push(Entry {
-                directory,
-                manifest,
-            }),
+            Ok(mut manifest) => {
+                let inode = fs::metadata(directory.join(DATA)).map(|it| it.ino()).ok();
+                let successor = manifest.successor.take();
+                let successor = successor.filter(|it| Some(it.inode) == inode);
+                let manifest = successor.map_or(manifest, |it| it.manifest);
+                self.entries.push(Entry::new(directory, manifest));
+            }
             Err(error) => tracing::warn!(
                 directory = %directory.display(),
                 %error,
@@ -167,7 +205,7 @@ impl Trash {
     }
 
     /// Exchanges an entry's data with the directory `root`, whose previous content `manifest` describes.
-    /// The entry is removed if that content is empty, or if there is no manifest for it.
+    /// The entry is removed if there is no manifest, or if that content is empty and not part of a snapshot.
     pub(super) fn exchange(
         &mut self,
         entry: &Entry,
@@ -180,17 +218,20 @@ impl Trash {
             Some(data) if data.parent() == resolved.parent() => (data, resolved.as_path()),
             _ => (entry.data(), root),
         };
+        let manifest = manifest.filter(|it| !is_empty || it.snapshot.is_some());
+        if let Some(manifest) = manifest.clone().filter(|it| it.snapshot.is_some()) {
+            let inode = fs::metadata(root)?.ino();
+            let mut announced = entry.clone();
+            announced.manifest.successor = Some(Box::new(Successor { inode, manifest }));
+            announced.write_manifest()?;
+        }
         rustix::fs::renameat_with(CWD, data, CWD, root, RenameFlags::EXCHANGE)?;
         sync_parent(root)?;
-        let Some(manifest) = manifest.filter(|_| !is_empty) else {
+        let Some(manifest) = manifest else {
             return self.remove(entry);
         };
         self.entries.retain(|it| it.directory != entry.directory);
-        let directory = entry.directory.clone();
-        let entry = Entry {
-            directory,
-            manifest,
-        };
+        let entry = Entry::new(entry.directory.clone(), manifest);
         self.entries.push(entry.clone());
         entry.write_manifest()
     }
@@ -208,6 +249,35 @@ impl Trash {
         self.entries.retain(|it| it.directory != entry.directory);
         self.garbage.push(entry.directory.clone());
         Ok(())
+    }
+
+    /// Ends an entry's time as a deleted volume.
+    pub(super) fn expire(&mut self, entry: &Entry) -> io::Result<()> {
+        if entry.manifest.snapshot.is_none() {
+            return self.remove(entry);
+        }
+        self.edit(entry, |manifest| manifest.is_snapshot_only = true);
+        Ok(())
+    }
+
+    /// Ends an entry's time as a part of a snapshot.
+    pub(super) fn release_part(&mut self, entry: &Entry) -> io::Result<()> {
+        if entry.manifest.is_snapshot_only {
+            return self.remove(entry);
+        }
+        self.edit(entry, |manifest| manifest.snapshot = None);
+        Ok(())
+    }
+
+    fn edit(&mut self, entry: &Entry, edit: impl FnOnce(&mut Manifest)) {
+        let mut entries = self.entries.iter_mut();
+        if let Some(stored) = entries.find(|it| it.directory == entry.directory) {
+            edit(&mut stored.manifest);
+            // A full disk must not stop the sweep. The next process decides the same again.
+            if let Err(error) = stored.write_manifest() {
+                tracing::warn!(%error, "cannot update the manifest of a deleted volume");
+            }
+        }
     }
 
     /// Removes an anonymous volume of this name if there are too many. The newest stays, and so do the
@@ -246,18 +316,41 @@ impl Trash {
     }
 
     pub(super) fn find(&self, id: &str) -> Option<&Entry> {
-        self.entries.iter().find(|it| it.manifest.volume.id == id)
+        self.deleted().find(|it| it.manifest.volume.id == id)
     }
 
-    pub(super) fn oldest(&self) -> Option<&Entry> {
-        self.entries.first()
+    pub(super) fn part(&self, snapshot: &str, volume: &str) -> Option<&Entry> {
+        self.entries.iter().find(|it| {
+            it.manifest.snapshot.as_deref() == Some(snapshot) && it.manifest.volume.name == volume
+        })
+    }
+
+    /// Oldest first.
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// Returns the entries that are deleted volumes, oldest first.
+    pub(super) fn deleted(&self) -> impl Iterator<Item = &Entry> {
+        self.entries
+            .iter()
+            .filter(|it| !it.manifest.is_snapshot_only)
     }
 
     pub(super) fn report(&self) -> DeletedVolumes {
-        let newest = &self.entries[self.entries.len().saturating_sub(REPORTED_MAX)..];
+        let deleted = Vec::from_iter(self.deleted());
+        let newest = &deleted[deleted.len().saturating_sub(REPORTED_MAX)..];
+        let parts = self.entries.iter().rev().filter_map(|it| {
+            Some(SnapshotPart {
+                snapshot: it.manifest.snapshot.clone()?,
+                volume: it.manifest.volume.name.clone(),
+                size: it.manifest.volume.size,
+            })
+        });
         DeletedVolumes {
             retained: newest.iter().map(|it| it.manifest.volume.clone()).collect(),
             evicted: self.evicted.clone(),
+            snapshot_parts: parts.take(REPORTED_MAX).collect(),
         }
     }
 }
@@ -278,10 +371,7 @@ fn create_entry(
     manifest: Manifest,
     place_data: impl Fn(&Path) -> io::Result<()>,
 ) -> io::Result<Entry> {
-    let entry = Entry {
-        directory: location.join(&manifest.volume.id),
-        manifest,
-    };
+    let entry = Entry::new(location.join(&manifest.volume.id), manifest);
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)

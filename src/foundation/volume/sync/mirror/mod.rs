@@ -34,7 +34,7 @@ use crate::selection::Selection;
 use crate::walk::{Visit, data_bytes, walk_selection};
 
 pub(super) use history::Version;
-pub use reflink::has_reflinks;
+pub use reflink::{has_reflinks, shares_blocks};
 
 const LIVE_ROUNDS_MAX: usize = 6;
 /// A live round that costs less than copying this many bytes is the last one.
@@ -52,6 +52,13 @@ type Proceed<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 pub fn mirror(from: &Path, to: &Path) -> Result<()> {
     let seed = RandomState::new().hash_one(from);
     Mirror::new(seed).finish(from, to, &mut || Ok(()))
+}
+
+/// Like [`mirror`], and then flushes `to`. `proceed` cancels the copy by returning an error.
+pub fn copy_durably(from: &Path, to: &Path, proceed: Proceed<'_>) -> Result<()> {
+    let seed = RandomState::new().hash_one(from);
+    Mirror::new(seed).finish(from, to, proceed)?;
+    super::flush_tree(to)
 }
 
 /// What earlier copies have shown about two trees. It is only a cache: a new `Mirror` continues

@@ -37,6 +37,12 @@ pub fn has_reflinks(directory: &Path) -> bool {
     file_system.is_ok_and(|it| FILE_SYSTEMS.contains(&(it.f_type as u32))) && probe().is_ok()
 }
 
+/// Whether a copy of the tree `from` in the directory `to` would take almost no space.
+pub fn shares_blocks(from: &Path, to: &Path) -> bool {
+    let device = |path: &Path| rustix::fs::stat(path).map(|it| it.st_dev).ok();
+    device(from) == device(to) && has_reflinks(to)
+}
+
 impl FileCopy<'_> {
     pub(super) fn share_extents(&mut self, known: Content, is_live: bool) -> Result<Content> {
         let path = self.path;

@@ -12,6 +12,7 @@ use swarmr_os::freezer::Freezer;
 use swarmr_protocol::volume::VolumeUser;
 use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_spec::Timestamp;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::tree::Proceed;
@@ -41,6 +42,21 @@ struct FreezableContainer {
     freezer: Freezer,
 }
 
+/// Keeps the containers paused until the other nodes of a snapshot have copied too.
+pub(super) struct Rendezvous {
+    pub(super) copied: oneshot::Sender<()>,
+    pub(super) resume: oneshot::Receiver<()>,
+}
+
+async fn wait_for_others(rendezvous: Option<Rendezvous>) -> Result<(), SnapshotError> {
+    let Some(Rendezvous { copied, resume }) = rendezvous else {
+        return Ok(());
+    };
+    // A caller that has gone has dropped both channels.
+    let _ = copied.send(());
+    resume.await.map_err(|_| SnapshotError::Interrupted)
+}
+
 impl Volumes {
     /// Completes the prepared trees while `users` are paused.
     pub(super) async fn capture(
@@ -48,11 +64,13 @@ impl Volumes {
         mut work: Work,
         users: Vec<VolumeUser>,
         max_pause: Duration,
+        rendezvous: Option<Rendezvous>,
     ) -> Result<(Work, Capture), SnapshotError> {
         if users.is_empty() {
             let taken_at = self.clock.now();
             let began = Instant::now();
             let work = work.run(Work::finish).await?;
+            wait_for_others(rendezvous).await?;
             let capture = work.capture(taken_at, began, Duration::ZERO);
             return Ok((work, capture));
         }
@@ -75,7 +93,8 @@ impl Volumes {
                 max_pause,
                 has_reflinks,
             };
-            let copied = timeout(max_pause, self.copy_paused(work, &mut pause, &containers)).await;
+            let copied = self.copy_paused(work, &mut pause, &containers, rendezvous);
+            let copied = timeout(max_pause, copied).await;
             // A timeout lets a future finish that is ready when it is polled late.
             let in_time = copied.ok().filter(|_| began.elapsed() <= max_pause);
             in_time.ok_or_else(too_long)?
@@ -180,6 +199,7 @@ impl Volumes {
         work: Work,
         pause: &mut Pause<'_>,
         containers: &Containers,
+        rendezvous: Option<Rendezvous>,
     ) -> Result<(Work, Timestamp), SnapshotError> {
         let paused = pause.pause_in_engine(&containers.paused_by_engine).await;
         paused.map_err(|error| SnapshotError::Pause(format!("{error:#}")))?;
@@ -187,6 +207,7 @@ impl Volumes {
         frozen.map_err(|error| SnapshotError::Pause(error.to_string()))?;
         let taken_at = self.clock.now();
         let work = work.run(Work::finish).await?;
+        wait_for_others(rendezvous).await?;
         // A container whose cgroup is gone has exited.
         let is_running = |it: &&FreezableContainer| !it.freezer.is_frozen().unwrap_or(true);
         match containers.frozen_directly.iter().find(is_running) {

@@ -10,6 +10,7 @@ mod capture;
 mod command;
 mod drill;
 mod error;
+mod stack;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -32,6 +33,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use self::capture::Rendezvous;
+pub(super) use self::stack::CaptureRequest;
 pub(super) use self::tree::stored_unbound_identity;
 use self::tree::{DirectoryId, Paths, Proceed, Tree};
 use super::records::CopyError;
@@ -51,6 +54,8 @@ pub(super) enum SnapshotUse {
     Backup,
     /// A tar archive.
     Archive,
+    /// A stack snapshot, until it is complete and moves to the trash.
+    Stack,
 }
 
 impl SnapshotUse {
@@ -59,6 +64,7 @@ impl SnapshotUse {
             Self::Replication => "snapshot-replication",
             Self::Backup => "snapshot-backup",
             Self::Archive => "snapshot-archive",
+            Self::Stack => "snapshot-stack",
         }
     }
 }
@@ -278,16 +284,7 @@ impl Volumes {
         let sources = self.claim_sources(group, usage).await?;
         // Another caller may have taken one meanwhile.
         let capture = sources.common_capture(trees.iter().map(|tree| &**tree));
-        let work = Work {
-            trees,
-            origins: sources.origins,
-            paths: sources.paths,
-            claims: sources.claims,
-            has_reflinks: false,
-            preparations: Vec::new(),
-            trusts_events: true,
-            is_verified: false,
-        };
+        let work = Work::new(trees, sources);
         match capture.filter(is_recent) {
             Some(capture) => Ok(work.into_snapshot(capture)),
             None => self.take_snapshot(group, work).await,
@@ -315,17 +312,32 @@ impl Volumes {
         work: Work,
     ) -> Result<(Work, Capture), SnapshotError> {
         let work = work.run(Work::prepare).await?;
-        let users = self.group_users(group).await?;
-        let max_pause = group.max_pause.to_std();
-        let capturing = tokio::spawn(self.clone().capture(work, users.clone(), max_pause));
+        self.complete(std::slice::from_ref(group), work, None).await
+    }
+
+    /// Completes the prepared trees of all `groups` in one pause, and verifies them.
+    async fn complete(
+        self: &Arc<Self>,
+        groups: &[SnapshotGroup],
+        work: Work,
+        rendezvous: Option<Rendezvous>,
+    ) -> Result<(Work, Capture), SnapshotError> {
+        let users = self.users_of_groups(groups).await?;
+        let max_pause = groups.iter().map(|it| it.max_pause.to_std()).max();
+        let max_pause = max_pause.unwrap_or_default();
+        let capturing = self
+            .clone()
+            .capture(work, users.clone(), max_pause, rendezvous);
+        let capturing = tokio::spawn(capturing);
         let captured = capturing.await.map_err(|_| SnapshotError::Interrupted)?;
         if let Err(SnapshotError::PauseTooLong { .. }) = &captured {
             let until = Instant::now() + REST_MAX.min(max_pause * REST_FACTOR);
-            let volumes = group.volumes.iter().map(|name| (name.clone(), until));
+            let volumes = groups.iter().flat_map(|it| &it.volumes);
+            let volumes = volumes.map(|name| (name.clone(), until));
             self.snapshots.resting.lock().extend(volumes);
         }
         let (work, capture) = captured?;
-        let running = self.group_users(group).await?;
+        let running = self.users_of_groups(groups).await?;
         if let Some(new) = running.into_iter().find(|user| !users.contains(user)) {
             return Err(SnapshotError::NotPaused(new.name));
         }
@@ -365,6 +377,21 @@ impl Volumes {
             sources.paths.push(paths);
         }
         Ok(sources)
+    }
+
+    async fn users_of_groups(
+        &self,
+        groups: &[SnapshotGroup],
+    ) -> Result<Vec<VolumeUser>, SnapshotError> {
+        let mut users: Vec<VolumeUser> = Vec::new();
+        for group in groups {
+            for user in self.group_users(group).await? {
+                if !users.iter().any(|it| it.id == user.id) {
+                    users.push(user);
+                }
+            }
+        }
+        Ok(users)
     }
 
     /// Returns the running containers that can write to a volume of the group, each once.
@@ -448,6 +475,19 @@ impl Sources {
 }
 
 impl Work {
+    fn new(trees: Vec<OwnedRwLockWriteGuard<Tree>>, sources: Sources) -> Self {
+        Self {
+            trees,
+            origins: sources.origins,
+            paths: sources.paths,
+            claims: sources.claims,
+            has_reflinks: false,
+            preparations: Vec::new(),
+            trusts_events: true,
+            is_verified: false,
+        }
+    }
+
     /// Runs a step on a blocking thread, which is cancelled if the future is dropped.
     async fn run(
         mut self,

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use swarmr_volume::sync::{Mirror, MirrorOptions, Preparation};
-use swarmr_volume::{disk_usage, has_reflinks, is_empty};
+use swarmr_volume::{disk_usage, is_empty, shares_blocks};
 
 use super::{Capture, SnapshotError, SnapshotUse};
 use crate::volumes::space::{self, Reservation, Shortage};
@@ -41,7 +41,7 @@ pub(super) struct Paths {
     pub(super) data: PathBuf,
     usage: SnapshotUse,
     /// Contains only `root`.
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) root: PathBuf,
 }
 
@@ -166,8 +166,7 @@ impl Paths {
     }
 
     pub(super) fn has_reflinks(&self) -> bool {
-        let device = |path: &Path| fs::metadata(path).map(|it| it.dev()).ok();
-        has_reflinks(&self.directory) && device(&self.data) == device(&self.directory)
+        shares_blocks(&self.data, &self.directory)
     }
 
     /// Returns the identity of a copy without a record, which its first backup chooses.
@@ -204,7 +203,7 @@ impl Paths {
         })
     }
 
-    fn copy_error(&self, error: swarmr_volume::Error) -> SnapshotError {
+    pub(super) fn copy_error(&self, error: swarmr_volume::Error) -> SnapshotError {
         SnapshotError::Copy {
             volume: self.volume.clone(),
             error,
@@ -224,6 +223,10 @@ pub(super) fn check_snapshots_have_content(group: &[Paths]) -> Result<(), Snapsh
 }
 
 fn check_content(group: &[Paths], tree: fn(&Paths) -> &PathBuf) -> Result<(), SnapshotError> {
+    // A stack snapshot replaces no earlier copy.
+    if group.iter().all(|paths| paths.usage == SnapshotUse::Stack) {
+        return Ok(());
+    }
     let mut has_useful_volume = false;
     for paths in group {
         if !is_empty(tree(paths)).map_err(|error| paths.copy_error(error))? {

@@ -1,0 +1,1 @@
+//! Kept snapshots on nodes with the fake engine.
