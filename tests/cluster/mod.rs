@@ -33,6 +33,7 @@ mod locking;
 mod lost_disks;
 mod lost_volumes;
 mod machines;
+mod maintenance;
 mod namespaces;
 mod operations;
 mod peer_client;

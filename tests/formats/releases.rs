@@ -69,7 +69,11 @@ fn stack_history_formats_are_compatible_with_releases() {
         number: 2,
         converged: true,
     };
-    let changes = [create(ReleaseOrigin::Deploy(source())), finish];
+    let maintenance = ReleaseChange::SetMaintenance {
+        stack: "shop".to_owned(),
+        is_on: true,
+    };
+    let changes = [create(ReleaseOrigin::Deploy(source())), finish, maintenance];
     check_all_variants(&mut group, (CODE, "ReleaseChange"), &changes);
     let statuses = [
         ReleaseStatus::Deploying,

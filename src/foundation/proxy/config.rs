@@ -11,8 +11,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// Each process reports this, so that it gets no route with an option that it does not know. Version 0
-/// lacks [`Options`], [`BackendTls`] and the PROXY protocol, and version 1 lacks [`Readiness`].
-pub(crate) const VERSION: u32 = 2;
+/// lacks [`Options`], [`BackendTls`] and the PROXY protocol, version 1 lacks [`Readiness`], and version 2
+/// the maintenance page.
+pub(crate) const VERSION: u32 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -71,6 +72,8 @@ pub struct Route {
     /// Whether plain requests are redirected to HTTPS once `host` has a certificate.
     pub redirect: bool,
     pub options: Options,
+    /// Whether the requests that it admits get the maintenance page.
+    pub maintenance: bool,
 }
 
 /// The options of a route that cost its requests extra work.
@@ -183,14 +186,18 @@ impl Config {
     /// What a process of an older `version` may serve, or `None` if that is this configuration.
     pub(crate) fn for_version(&self, version: u32) -> Option<Self> {
         let is_new = |route: &Route| {
-            route.options != Options::default() || route.targets.iter().any(|it| it.tls.is_some())
+            let has_options = route.options != Options::default()
+                || route.targets.iter().any(|it| it.tls.is_some());
+            (version < 1 && has_options) || (version < 3 && route.maintenance)
         };
-        if version >= 1 || (self.proxy_protocol_from.is_empty() && !self.routes.iter().any(is_new))
-        {
+        let drops_protocol = version < 1 && !self.proxy_protocol_from.is_empty();
+        if !drops_protocol && !self.routes.iter().any(is_new) {
             return None;
         }
         let mut config = self.clone();
-        config.proxy_protocol_from.clear();
+        if drops_protocol {
+            config.proxy_protocol_from.clear();
+        }
         for route in config.routes.iter_mut().filter(|route| is_new(route)) {
             route.close();
         }
@@ -237,6 +244,7 @@ impl fmt::Debug for Route {
             .field("tls", &self.tls)
             .field("redirect", &self.redirect)
             .field("options", &self.options)
+            .field("maintenance", &self.maintenance)
             .finish()
     }
 }

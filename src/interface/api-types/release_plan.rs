@@ -25,6 +25,9 @@ pub struct StackStatus {
     pub applies_releases: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub newest: Option<StackRelease>,
+    /// Whether a user has turned its maintenance page on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub maintenance: bool,
 }
 
 /// A deployment, a rollback or a rotation.

@@ -54,6 +54,9 @@ pub struct ServiceCondition {
     /// The service is stopped, and has no tasks until it is started.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped: bool,
+    /// Its routes show the maintenance page.
+    #[serde(skip_serializing_if = "is_default")]
+    pub maintenance: bool,
     /// Why the service's update is on hold.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldReason>,
@@ -246,6 +249,7 @@ pub fn render(service: &swarmr_state::Service, state: &State) -> Service {
         service_status: None,
         swarmr: ServiceCondition {
             stopped: service.stopped,
+            maintenance: state.is_in_maintenance(service),
             settled: None,
             convergence: None,
             hold: service

@@ -38,6 +38,7 @@ use crate::commands::service::one_off::OneOffArgs;
 use crate::commands::service::run::RunArgs;
 use crate::commands::stack::StackCommand;
 use crate::commands::stack::application::ApplicationArgs;
+use crate::commands::stack::maintenance::ProjectMaintenanceArgs;
 use crate::commands::stack::rollback::ProjectRollbackArgs;
 use crate::commands::status::StatusArgs;
 use crate::commands::system::{InfoArgs, VersionArgs};
@@ -157,6 +158,8 @@ pub(crate) enum Command {
     Exec(OneOffArgs),
     /// Return this project to its previous release
     Rollback(ProjectRollbackArgs),
+    /// Turn the maintenance page of this project's routes on or off
+    Maintenance(ProjectMaintenanceArgs),
     /// Show HTTP routes and their certificates
     Route {
         #[command(subcommand)]
@@ -265,6 +268,7 @@ impl Command {
             | Self::Logs(_)
             | Self::Exec(_)
             | Self::Rollback(_)
+            | Self::Maintenance(_)
             | Self::Events(_)
             | Self::Service { .. }
             | Self::Selector { .. }

@@ -20,8 +20,18 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Workloads",
         &[
-            "run", "build", "service", "stack", "route", "selector", "config", "network", "volume",
-            "image", "registry",
+            "run",
+            "build",
+            "service",
+            "stack",
+            "route",
+            "maintenance",
+            "selector",
+            "config",
+            "network",
+            "volume",
+            "image",
+            "registry",
         ],
     ),
     (

@@ -289,6 +289,7 @@ async fn dispatch(
         Command::Logs(args) => service::logs::run_like_docker(context, args).await,
         Command::Exec(args) => service::one_off::run(context, args).await,
         Command::Rollback(args) => stack::rollback::run_in_project(context, args).await,
+        Command::Maintenance(args) => stack::maintenance::run_in_project(context, &args).await,
         Command::Route { command } => route::run(context, command).await,
         Command::User { command } => user::run(context, command).await,
         Command::Service { command } => service::run(context, command).await,

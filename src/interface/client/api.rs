@@ -130,6 +130,8 @@ endpoints! {
         import(name): POST "/swarmr/v1/stacks/{name}/import" => ComposeProject;
         drill(name): GET "/swarmr/v1/stacks/{name}/drill" => Drill;
         request_drill(name): POST "/swarmr/v1/stacks/{name}/drill" => Requested;
+        begin_maintenance(name): POST "/swarmr/v1/stacks/{name}/maintenance" => ();
+        end_maintenance(name): DELETE "/swarmr/v1/stacks/{name}/maintenance" => ();
     }
     releases {
         list(stack): GET "/swarmr/v1/stacks/{stack}/releases" => Vec<StackRelease>;

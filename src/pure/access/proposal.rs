@@ -158,6 +158,12 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             }
             affected_services().map_err(|it| it.about("its volumes affect a service"))
         }
+        Op::ChangeRelease(change) if change.is_maintenance() => {
+            stack(change.stack(), policy)?;
+            let services = policy.state.stack_services(change.stack());
+            let mut routed = services.filter(|service| service.spec.has_routes());
+            routed.try_for_each(|service| policy.existing_service(service))
+        }
         Op::ChangeRelease(change) => stack(change.stack(), policy),
         Op::CreateConfig { .. }
         | Op::UpdateConfig { .. }

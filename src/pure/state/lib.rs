@@ -134,6 +134,8 @@ pub struct State {
     stack_snapshots: Table<String, KeptSnapshots>,
     operations: Table<u64, VolumeOperation>,
     ended_operations: Table<u64, VolumeOperation>,
+    /// The stacks whose maintenance page a user has turned on.
+    maintenance: OrdSet<String>,
     staged_commits: Table<OperationId, StagedCommit>,
     certificates: RouteCertificates,
     /// Keyed by name.

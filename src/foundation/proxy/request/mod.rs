@@ -8,6 +8,7 @@ mod exchange;
 mod forward;
 pub(crate) mod forwarded;
 mod headers;
+mod maintenance;
 mod redirect;
 mod ui_cookies;
 mod upload;
@@ -29,6 +30,7 @@ use crate::server::tunnel::{Tunnel, TunnelSlot};
 
 enum Reply {
     Generated(Bytes),
+    Maintenance,
     Backend(Download),
     Upgrade(Box<Tunnel>),
 }
@@ -70,6 +72,11 @@ pub(crate) async fn handle(
     }
     let body = match reply {
         Reply::Generated(text) => ResponseBody::new(Source::Text(text), exchange),
+        Reply::Maintenance => {
+            maintenance::set_headers(&mut head.headers);
+            let page = Bytes::from_static(maintenance::PAGE.as_bytes());
+            ResponseBody::new(Source::Text(page), exchange)
+        }
         Reply::Backend(download) => {
             let source = match response_options.filter(|it| it.options.compress) {
                 Some(it) => {
@@ -113,12 +120,19 @@ async fn respond(
         if let Some(auth) = &options.auth {
             let resource = *resource.ok_or(Refusal::AUTH_UNAVAILABLE)?;
             let denial = auth::denial(&client.shared, exchange, auth, resource, &mut head);
-            if let Some(response) = Box::pin(denial).await? {
-                return Ok(response);
+            match Box::pin(denial).await {
+                Ok(Some(response)) => return Ok(response),
+                Ok(None) => {}
+                // The authentication service may be stopped with its stack.
+                Err(refusal) if route.maintenance && refusal.status.is_server_error() => {}
+                Err(refusal) => return Err(refusal),
             }
         }
         // After authentication, so that a route can hide the credentials from its backends.
         options.request_headers.apply(&mut head.headers);
+    }
+    if route.maintenance {
+        return Ok(maintenance::response());
     }
     let request = Request::from_parts(head, Upload::new(body, route.max_body_bytes)?);
     forward::forward(&client.shared, exchange, route, request, requirements).await

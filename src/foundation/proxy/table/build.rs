@@ -144,6 +144,7 @@ impl Builder<'_> {
             tls: route.tls,
             redirect: route.redirect && route.tls && has_certificate,
             options,
+            maintenance: route.maintenance,
             is_for_auth: false,
             host: route.host,
             path,
@@ -208,6 +209,7 @@ fn auth_route(host: &str, prefix: &Prefix, target: Target) -> Route {
         tls: false,
         redirect: false,
         options: None,
+        maintenance: false,
         is_for_auth: true,
     }
 }

@@ -58,6 +58,7 @@ pub(crate) struct Route {
     pub(crate) redirect: bool,
     /// `None` if the route has none of them, so that its requests skip them all at once.
     pub(crate) options: Option<Arc<Options>>,
+    pub(crate) maintenance: bool,
     /// Whether it leads to the authentication service of the route with this host and path.
     is_for_auth: bool,
 }

@@ -6,6 +6,7 @@ mod balancing;
 mod changes;
 mod irregular;
 mod limits;
+mod maintenance;
 mod options;
 mod protocols;
 mod proxy_protocol;

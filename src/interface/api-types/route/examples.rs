@@ -37,6 +37,8 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/stacks/a/import"),
     ("GET", "/swarmr/v1/stacks/a/drill"),
     ("POST", "/swarmr/v1/stacks/a/drill"),
+    ("POST", "/swarmr/v1/stacks/a/maintenance"),
+    ("DELETE", "/swarmr/v1/stacks/a/maintenance"),
     ("GET", "/swarmr/v1/stacks/a/releases"),
     ("POST", "/swarmr/v1/stacks/a/releases"),
     ("GET", "/swarmr/v1/stacks/a/releases/1"),

@@ -70,6 +70,8 @@ pub enum Route {
     ImportStep(String),
     DrillInspect(String),
     DrillRequest(String),
+    MaintenanceBegin(String),
+    MaintenanceEnd(String),
     ReleaseList(String),
     ReleaseCreate(String),
     /// This route and the following two have the stack's name and the release's number.
@@ -236,6 +238,8 @@ impl Route {
                 | Self::VolumeUpdate(_)
                 | Self::VolumeSync(_)
                 | Self::DrillRequest(_)
+                | Self::MaintenanceBegin(_)
+                | Self::MaintenanceEnd(_)
                 | Self::VolumeFailover(_)
                 | Self::VolumeBackupRun(_)
                 | Self::DestinationCreate

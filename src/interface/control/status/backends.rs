@@ -21,6 +21,13 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     }
     let mut routes = state.assigned_routes();
     routes.retain(|it| it.route.weight != Some(0) && it.route.redirect_to.is_none());
+    for stack in state.stacks_in_maintenance() {
+        report.warnings.push(format!(
+            "stack {stack} shows its maintenance page; turn that off with: swarmr stack maintenance off {stack}"
+        ));
+    }
+    let in_maintenance = state.services_in_maintenance();
+    routes.retain(|it| !in_maintenance.contains(&it.service));
     let limit = report.problems.len() + MAX_PROBLEMS;
     for routes in routes.chunk_by(|one, other| one.service == other.service) {
         let [first, ..] = routes else { continue };

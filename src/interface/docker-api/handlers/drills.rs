@@ -43,7 +43,7 @@ pub(crate) async fn request(api: &Api, stack: &str) -> HandlerResult {
     }
 }
 
-fn require_stack(state: &State, stack: &str) -> Result<(), ApiError> {
+pub(super) fn require_stack(state: &State, stack: &str) -> Result<(), ApiError> {
     match state.stack_services(stack).next() {
         Some(_) => Ok(()),
         None => Err(ApiError::new(

@@ -14,6 +14,7 @@ pub(crate) mod images;
 pub(crate) mod imports;
 pub(crate) mod info;
 pub(crate) mod loads;
+pub(crate) mod maintenance;
 pub(crate) mod metrics;
 pub(crate) mod networks;
 pub(crate) mod nodes;

@@ -24,8 +24,8 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
-    images, imports, info, loads, metrics, networks, nodes, objects, registries, releases, routes,
-    swarm, tasks, tokens, upgrades, users, volumes, webhooks,
+    images, imports, info, loads, maintenance, metrics, networks, nodes, objects, registries,
+    releases, routes, swarm, tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -181,6 +181,8 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ImportStep(stack) => Box::pin(imports::step(api, req, &stack)).await,
         Route::DrillInspect(stack) => drills::inspect(api, &stack).await,
         Route::DrillRequest(stack) => drills::request(api, &stack).await,
+        Route::MaintenanceBegin(stack) => maintenance::set(api, &stack, true).await,
+        Route::MaintenanceEnd(stack) => maintenance::set(api, &stack, false).await,
         Route::ReleaseList(stack) => releases::list(api, &stack).await,
         Route::ReleaseCreate(stack) => releases::create(api, req, &stack).await,
         Route::ReleaseInspect(stack, number) => releases::inspect(api, &stack, &number).await,

@@ -15,6 +15,7 @@ mod files;
 mod indexes;
 mod jobs;
 mod level;
+mod maintenance;
 mod namespaces;
 mod network_policies;
 mod networks;

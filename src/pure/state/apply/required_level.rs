@@ -167,6 +167,7 @@ impl Op {
                 }
             }
             Self::AdvanceRelease(step) => step.needs(),
+            Self::ChangeRelease(change) if change.is_maintenance() => Feature::Maintenance.level(),
             Self::ChangeOperation(_) => Feature::VolumeOperations.level(),
             Self::ChangeProtection(change) if change.is_stack_backup() => {
                 Feature::StackBackups.level()

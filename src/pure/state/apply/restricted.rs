@@ -49,6 +49,9 @@ impl State {
             ended_operations: filtered(&self.ended_operations, owns_volumes),
             releases: filtered(&self.releases, |it| owns(&format!("{}_", it.stack))),
             stack_snapshots: filtered(&self.stack_snapshots, |it| owns(&format!("{}_", it.stack))),
+            maintenance: (self.maintenance.iter().filter(|it| owns(&format!("{it}_"))))
+                .cloned()
+                .collect(),
             secrets: filtered_files(&self.secrets, owns),
             configs: filtered_files(&self.configs, owns),
             volumes: filtered(&self.volumes, |it| owns(&it.name)),

@@ -15,6 +15,7 @@ mod files;
 mod forward_auth;
 mod label_groups;
 mod logins;
+mod maintenance;
 mod map_delta;
 mod network_cache;
 mod network_tables;
@@ -211,6 +212,7 @@ struct ClusterSettings {
     volumes: BTreeMap<NodeId, Vec<AssignedVolume>>,
     protection: ProtectionIndex,
     entry_point: AssignedEntryPoint,
+    maintenance: BTreeSet<ServiceId>,
 }
 
 impl Assignment {
@@ -274,6 +276,7 @@ impl State {
             published: self.published_ports(),
             routing: AssignedRouting {
                 entry_point: shared.entry_point.for_node(node),
+                maintenance: shared.maintenance.clone(),
                 ..self.assigned_routing(this)
             },
             policies: self.assigned_policies(node),
@@ -315,6 +318,7 @@ impl State {
             volumes,
             protection: self.protection_index(),
             entry_point: self.assigned_entry_point(),
+            maintenance: self.services_in_maintenance(),
         }
     }
 
@@ -349,6 +353,7 @@ impl State {
             routing: AssignedRouting {
                 settings: self.routing_settings(this),
                 entry_point: shared.entry_point.for_node(node),
+                maintenance: shared.maintenance.clone(),
                 ..AssignedRouting::default()
             },
             stamp: Stamp::default(),

@@ -85,6 +85,7 @@ impl AssignmentParts {
         let own = std::mem::take(&mut self.settings.routing);
         let routing = AssignedRouting {
             entry_point: own.entry_point,
+            maintenance: own.maintenance,
             ..self.routing.assemble(own.settings)
         };
         let mut assignment = Assignment {

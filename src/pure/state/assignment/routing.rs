@@ -36,6 +36,9 @@ pub struct AssignedRouting {
     /// Unlike the rest, it differs between nodes and is also set while there are no routes.
     #[serde(skip_serializing_if = "is_default")]
     pub entry_point: AssignedEntryPoint,
+    /// The services whose routes show the maintenance page.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub maintenance: BTreeSet<ServiceId>,
 }
 
 /// One route of one service or selector service.
@@ -202,7 +205,7 @@ impl State {
             challenges: Vec::from_iter(hosts.iter().filter_map(|it| self.assigned_challenge(it))),
             passwords: passwords.into_iter().filter_map(password).collect(),
             routes,
-            entry_point: AssignedEntryPoint::default(),
+            ..AssignedRouting::default()
         }
     }
 

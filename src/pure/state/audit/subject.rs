@@ -75,6 +75,8 @@ impl Subject {
                 ReleaseOrigin::Rollback { .. } => "stack rollback",
             },
             ReleaseChange::Finish { .. } => "manage",
+            ReleaseChange::SetMaintenance { is_on: true, .. } => "stack maintenance on",
+            ReleaseChange::SetMaintenance { is_on: false, .. } => "stack maintenance off",
         };
         Self::new(action, &"", change.stack())
     }

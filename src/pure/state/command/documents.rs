@@ -59,7 +59,7 @@ impl Op {
                 ProtectionChange::ContentReplaced { .. } | ProtectionChange::BackupRestored { .. }
             ),
             // The outcome of a release comes from its tasks, and not from the client.
-            Self::ChangeRelease(change) => matches!(**change, ReleaseChange::Create { .. }),
+            Self::ChangeRelease(change) => !matches!(**change, ReleaseChange::Finish { .. }),
             _ => true,
         }
     }

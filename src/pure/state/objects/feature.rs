@@ -96,6 +96,10 @@ features! {
             "[Taking over the anonymous volumes of running tasks](stacks.md#data-and-host-names)",
             nodes: "Those that run the tasks",
             until_then: "`swarmr deploy` refuses to replace a task that has data in one.";
+        Maintenance =>
+            "[The maintenance page](routes.md#maintenance)",
+            nodes: "All",
+            until_then: "It cannot be turned on. A stopped service's routes answer with a plain 503.";
         StripComponents =>
             "[Checking and stripping an archive's top folder](volumes.md#tar-archives)",
             nodes: "The volume's node",

@@ -39,13 +39,21 @@ pub enum ReleaseChange {
         number: u64,
         converged: bool,
     },
+    /// Turns the stack's maintenance page on or off. From format level 6.
+    SetMaintenance { stack: String, is_on: bool },
 }
 
 impl ReleaseChange {
     pub fn stack(&self) -> &str {
         match self {
-            Self::Create { stack, .. } | Self::Finish { stack, .. } => stack,
+            Self::Create { stack, .. }
+            | Self::Finish { stack, .. }
+            | Self::SetMaintenance { stack, .. } => stack,
         }
+    }
+
+    pub const fn is_maintenance(&self) -> bool {
+        matches!(self, Self::SetMaintenance { .. })
     }
 }
 

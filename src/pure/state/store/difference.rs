@@ -147,6 +147,7 @@ impl State {
             && self.drills.ptr_eq(&other.drills)
             && self.stack_snapshots.ptr_eq(&other.stack_snapshots)
             && self.operations.ptr_eq(&other.operations)
+            && self.maintenance == other.maintenance
             && self.namespaces.ptr_eq(&other.namespaces)
             && self.selector_services.ptr_eq(&other.selector_services)
             && self.network_policies.ptr_eq(&other.network_policies)

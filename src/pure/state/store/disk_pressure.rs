@@ -90,13 +90,13 @@ impl Op {
             | Self::CreateUser { .. }
             | Self::WriteNamespace { version: None, .. }
             | Self::WriteSelectorService { .. }
-            | Self::ChangeRelease(_)
             | Self::SetTaskMetadata { .. } | Self::CreateWebhook { .. } => true,
 Self::WriteDocuments(write) => match write.changes.as_slice() {
 [first, ..] => matches!(&first.content, Some(content) if !content.deleting),
 [] => false,
 },
             Self::Conditional { op, .. } => op.takes_room(),
+            Self::ChangeRelease(change) => !change.is_maintenance(),
             Self::AdvanceRelease(step) => !matches!(**step, ReleaseStep::Finish { .. }),
             // What can be stopped must be able to start again, for example after a backup.
             Self::SteerService { steer, .. } => !matches!(

@@ -121,6 +121,8 @@ struct Stored {
     history: History,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     stack_snapshots: Vec<Arc<KeptSnapshots>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    maintenance: Vec<String>,
 }
 
 impl State {
@@ -174,6 +176,7 @@ impl State {
             stack_snapshots: self.stack_snapshots.values().cloned().collect(),
             operations: self.operations.values().cloned().collect(),
             ended_operations: self.ended_operations.values().cloned().collect(),
+            maintenance: self.maintenance.iter().cloned().collect(),
             releases: self.releases.values().cloned().collect(),
             staged_commits: self.staged_commits.clone().into_iter().collect(),
         };
@@ -231,6 +234,7 @@ impl State {
             stack_snapshots: table(stored.stack_snapshots, |it| it.stack.clone()),
             operations: table(stored.operations, |it| it.id),
             ended_operations: table(stored.ended_operations, |it| it.id),
+            maintenance: stored.maintenance.into_iter().collect(),
             releases: table(stored.releases, |it| it.stack.clone()),
             staged_commits: stored.staged_commits.into_iter().collect(),
             ..Self::default()

@@ -17,7 +17,16 @@ use crate::output::format::{self, Columns, ListOptions};
 const COLUMNS: Columns = Columns {
     default: "{{.Name}}\t{{.Services}}",
     quiet: "{{.Name}}",
-    headings: &[("Name", "NAME"), ("Services", "SERVICES")],
+    headings: &[
+        ("Name", "NAME"),
+        ("Services", "SERVICES"),
+        ("Maintenance", "MAINTENANCE"),
+    ],
+};
+/// The default while some stack is in maintenance. Otherwise the columns are Docker's.
+const WITH_MAINTENANCE: Columns = Columns {
+    default: "{{.Name}}\t{{.Services}}\t{{.Maintenance}}",
+    ..COLUMNS
 };
 
 #[derive(Debug, Args)]
@@ -38,28 +47,42 @@ pub(super) async fn run(context: &Context, args: StackListArgs) -> Result<(), Fa
         format: args.format.as_deref(),
         quiet: args.quiet,
     };
+    let has_maintenance = services
+        .iter()
+        .any(|it| it.swarmr.maintenance && context.scope.contains(&it.spec.name));
+    let columns = if has_maintenance {
+        WITH_MAINTENANCE
+    } else {
+        COLUMNS
+    };
     context.print(&format::list(
-        COLUMNS,
+        columns,
         &rows(&services, &context.scope),
         options,
     )?)
 }
 
 fn rows(services: &[Service], scope: &Scope) -> Vec<Data> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     for service in services {
         if let Some(stack) = service.spec.labels.get(NAMESPACE)
             && scope.contains_stack(stack)
         {
-            *counts.entry(scope.short_stack(stack)).or_default() += 1;
+            let (count, maintenance) = counts.entry(scope.short_stack(stack)).or_default();
+            *count += 1;
+            *maintenance |= service.swarmr.maintenance;
         }
     }
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by(|(left, _), (right, _)| natural::compare(left, right));
-    let row = |(name, count): &(&str, usize)| {
+    let row = |(name, (count, maintenance)): &(&str, (usize, bool))| {
         format::row([
             ("Name", (*name).into()),
             ("Services", count.to_string().into()),
+            (
+                "Maintenance",
+                if *maintenance { "on" } else { "off" }.into(),
+            ),
         ])
     };
     counts.iter().map(row).collect()

@@ -8,6 +8,7 @@ mod history;
 mod images;
 mod list;
 pub(super) mod log_tail;
+pub(crate) mod maintenance;
 mod private_files;
 mod release;
 mod remove;
@@ -37,6 +38,8 @@ pub(crate) enum StackCommand {
     History(history::HistoryArgs),
     /// Return a stack to an earlier release, and remove the services that it did not have
     Rollback(rollback::RollbackArgs),
+    /// Turn the maintenance page of a stack's routes on or off
+    Maintenance(maintenance::MaintenanceArgs),
     /// List stacks
     #[command(alias = "list")]
     Ls(list::StackListArgs),
@@ -76,6 +79,7 @@ impl StackCommand {
             Self::Diff(args) => vec![&mut args.stack],
             Self::History(args) => vec![&mut args.stack],
             Self::Rollback(args) => vec![&mut args.stack],
+            Self::Maintenance(args) => vec![&mut args.stack],
             Self::Services(args) => vec![&mut args.stack],
             Self::Ps(args) => vec![&mut args.stack],
             Self::Logs(args) => vec![&mut args.stack],
@@ -94,6 +98,7 @@ pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<
         StackCommand::Config(args) => source::print(context, &args),
         StackCommand::History(args) => history::run(context, args).await,
         StackCommand::Rollback(args) => rollback::run(context, args).await,
+        StackCommand::Maintenance(args) => maintenance::run(context, &args).await,
         StackCommand::Ls(args) => list::run(context, args).await,
         StackCommand::Services(args) => services_of(context, args).await,
         StackCommand::Ps(args) => tasks_of(context, args).await,

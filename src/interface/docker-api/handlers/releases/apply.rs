@@ -46,6 +46,7 @@ pub(crate) async fn status(api: &Api, stack: &str) -> HandlerResult {
     let newest = state.newest_release(stack);
     reply::ok(&StackStatus {
         applies_releases: true,
+        maintenance: state.is_stack_in_maintenance(stack),
         newest: compute::in_place(|| newest.map(|it| wire::summary(&state, it, now))),
     })
 }

@@ -58,6 +58,9 @@ impl State {
                 }
                 Ok(Reply::Done)
             }
+            ReleaseChange::SetMaintenance { stack, is_on } => {
+                self.set_maintenance(index, stack, is_on)
+            }
         }
     }
 
@@ -212,6 +215,7 @@ impl State {
             return;
         };
         self.forget_drills(stack);
+        self.forget_maintenance(stack);
         if self.releases.contains_key(stack)
             && self.stack_services(stack).next().is_none()
             && !self

@@ -3,6 +3,7 @@
 mod assignments;
 mod certificates;
 mod conflicts;
+mod maintenance;
 mod networks;
 mod options;
 

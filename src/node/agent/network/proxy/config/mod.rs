@@ -77,9 +77,13 @@ pub(super) fn proxy_config(
             }
         }
     }
-    let routes = groups.into_values().map(|group| Route {
-        targets: group.targets,
-        ..group.options
+    let closed = BTreeSet::from_iter(routing.maintenance.iter().map(ToString::to_string));
+    let routes = groups.into_values().map(|group| {
+        let route = Route {
+            targets: group.targets,
+            ..group.options
+        };
+        with_maintenance(route, &closed)
     });
     let certificates = routing.certificates.iter().map(|it| Certificate {
         host: it.host.clone(),
@@ -96,6 +100,17 @@ pub(super) fn proxy_config(
         challenges: routing.challenges.iter().cloned().collect(),
         readiness: None,
     })
+}
+
+/// Shows the page if all services that get a route's requests are `closed`. Otherwise the others take them.
+fn with_maintenance(mut route: Route, closed: &BTreeSet<String>) -> Route {
+    let is_closed = |target: &Target| closed.contains(&target.service);
+    let mut receiving = route.targets.iter().filter(|target| target.weight > 0);
+    route.maintenance = route.targets.iter().any(is_closed) && receiving.all(is_closed);
+    if !route.maintenance {
+        route.targets.retain(|target| !is_closed(target));
+    }
+    route
 }
 
 /// The services that share a host and a path.

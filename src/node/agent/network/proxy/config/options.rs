@@ -58,6 +58,7 @@ pub(super) fn options(route: &HttpRoute, auth: Option<Target>, secrets: &Secrets
         tls: route.certificate_source().is_some(),
         redirect: route.redirects() && may_redirect,
         host,
+        maintenance: false,
         options: Options {
             redirect_to: route.redirect_to.as_ref().map(redirect),
             request_headers: header_changes(&route.request_headers),

@@ -64,6 +64,17 @@ fn without_routes_there_is_no_configuration() {
 }
 
 #[test]
+fn a_shared_route_shows_the_maintenance_page_only_if_no_service_is_left() {
+    let mut assignment = routed(&["shop.test=80,weight=1", "shop.test=80,weight=1"]);
+    for (service, expected) in [(1, (false, 1)), (2, (true, 2))] {
+        let closed = &mut assignment.routing.maintenance;
+        closed.insert(ServiceId::from_bits(service));
+        let route = routes(&assignment).remove(0);
+        assert_eq!((route.maintenance, route.targets.len()), expected);
+    }
+}
+
+#[test]
 fn an_exact_route_is_separate_and_a_member_has_its_own_port() {
     let mut assignment = routed(&["shop.test/api=80", "shop.test/api=80,exact"]);
     assignment.routing.routes[0].backends[0].targets = vec![(80, 9090)];
