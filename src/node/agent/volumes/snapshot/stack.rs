@@ -21,8 +21,8 @@ use super::capture::Rendezvous;
 use super::tree::{Paths, Proceed, file_error};
 use super::{Capture, SnapshotError, SnapshotUse, Sources, TreeKey, Work};
 use crate::node::disk::Disk;
-use crate::volumes::Volumes;
 use crate::volumes::archive::ManagerStream;
+use crate::volumes::{Volumes, space};
 
 /// A node that has waited this long for the others copies again before the pause.
 const CATCH_UP_AFTER: Duration = Duration::from_millis(500);
@@ -304,6 +304,9 @@ fn measure_trees(group: &[Paths], older_bytes: u64) -> Result<Measurement, Snaps
             cost.copied_bytes += size.unwrap_or(0).saturating_sub(copied);
         }
         sizes.push(size);
+        // A cache must not cost a release its snapshot.
+        let threshold = Disk::of(home).map_or(0, |disk| disk.bytes.threshold);
+        space::make_room(home, cost.copied_bytes.saturating_add(threshold));
         if let Some(disk) = Disk::of(home) {
             let spare = disk.bytes.free.saturating_sub(disk.bytes.threshold);
             spare_bytes = spare_bytes.min(if disk.inodes.is_low() { 0 } else { spare });
