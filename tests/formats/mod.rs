@@ -22,6 +22,7 @@ mod routing;
 mod samples;
 mod stack_snapshots;
 mod states;
+mod volume_operations;
 mod volumes;
 
 use std::collections::BTreeSet;

@@ -58,6 +58,9 @@ fn operation_format_is_compatible_with_releases() {
                 name: "web on one: sh".to_owned(),
             },
         ])],
+        vec![Op::ChangeOperation(Box::new(
+            swarmr_state::objects::volume::OperationChange::Cancel { id: 1 },
+        ))],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

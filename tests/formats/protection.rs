@@ -109,6 +109,10 @@ fn planned() -> Vec<PlannedProtection> {
             host_path: Some("/srv".to_owned()),
         },
         PlannedProtection::ShareSnapshot(stack_volumes()),
+        PlannedProtection::Operation {
+            id: 1,
+            step: swarmr_state::objects::volume::OperationStep::Begin,
+        },
     ]
 }
 

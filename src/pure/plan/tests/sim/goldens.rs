@@ -42,6 +42,8 @@ macro_rules! goldens {
 }
 
 goldens! {
+    a_restore_stops_and_starts_the_stack_in_its_order: "operation_restore",
+    a_move_and_a_failover_keep_the_stacks_order: "operation_move",
     a_service_is_created_and_scaled: "scale",
     what_does_not_run_is_given_up_first: "scale_down",
     an_update_keeps_parallelism_and_delay: "update",

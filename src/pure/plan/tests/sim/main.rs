@@ -17,6 +17,7 @@ mod loads;
 mod managers;
 mod namespaces;
 mod nodes;
+mod operations;
 mod placement_properties;
 mod planning;
 mod properties;

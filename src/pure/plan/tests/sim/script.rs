@@ -37,6 +37,8 @@
 //! protect destination NAME · protect cluster POLICY · protect failover NAME [force] · protection
 //! protect volume NAME [replicate=TEXT] [backup=TEXT]
 //! protect fault NODE holder|source|image     what goes wrong with the replicas on that node
+//! operation backup|failover VOLUME · operation move VOLUME NODE · operation restore VOLUME [rerun=NAME] [first=NAME]
+//! operation prepared|cancel · operation replaced VOLUME · operation finish [ERROR] · operation watch LENGTH
 //! node unreachable NAME              its daemon stops, and its containers keep running
 //! leader crash                       another manager takes over
 //! managers N                         enables the autopilot with N managers
@@ -150,6 +152,8 @@ impl Script {
             }
             ["volumes"] => return self.with_time_header(World::volumes),
             ["protect", words @ ..] => self.world.protection_command(words),
+            ["operation", "watch", time] => return self.world.watch_operation(time),
+            ["operation", words @ ..] => self.world.operation_command(words),
             ["protection"] => return self.with_time_header(World::protection),
             ["transfers", behaviour] => {
                 self.world.disks.transfer_error =
