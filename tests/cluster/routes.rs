@@ -312,8 +312,30 @@ fn a_route_stays_as_it_was_until_its_replacement_serves() -> Result<()> {
     ];
     assert_eq!(routes(node)?, expected);
     for route in list(&node.api(), "/swarmr/v1/routes")? {
-        assert_eq!(route["Problems"], json!([]), "{route}");
+        // Old tasks do not get the requests of a route that they were not started for.
+        let is_served = route["URL"] != "http://new.test";
+        assert_eq!(route["Problems"] == json!([]), is_served, "{route}");
     }
+    Ok(())
+}
+
+#[test]
+fn the_plan_has_a_field_for_the_gaps_of_a_release() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    deploy(node, folder.path(), &[("a", "one.test=80")], "");
+    let mut spec = node.api().get("/services/s_a")?["Spec"].take();
+    spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!("web:2");
+    spec["TaskTemplate"]["Networks"] = json!([{"Target": "s_default"}]);
+    spec["Swarmr"]["Routes"] = json!([
+        {"Host": "one.test", "Port": 80},
+        {"Host": "one.test", "Path": "/admin", "Port": 80, "Allow": ["10.0.0.0/8"]},
+    ]);
+    let request = json!({"Stack": {"Services": [spec]}});
+    let plan = node.api().post("/swarmr/v1/stacks/s/plan", &request)?;
+    let gap = json!({"Address": "one.test/admin", "Service": "s_a", "Cause": "not_started"});
+    assert_eq!(plan["Gaps"], json!([gap]), "{plan}");
     Ok(())
 }
 

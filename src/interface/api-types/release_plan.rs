@@ -10,6 +10,7 @@ use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{Nanos, NodeId, ServiceSpec};
+use swarmr_state::judge::gaps::Gap;
 
 use crate::NetworkCreate;
 use crate::release::StackRelease;
@@ -140,6 +141,9 @@ pub struct ReleasePlan {
     pub digest: String,
     /// The migrations that will run, and the services that will be unavailable.
     pub notes: Vec<String>,
+    /// The routes and published ports that may be unavailable during the release.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
     pub warnings: Vec<String>,
     /// The services that do not change, and have not converged.
     pub unconverged: Vec<String>,

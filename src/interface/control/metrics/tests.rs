@@ -263,7 +263,7 @@ fn route_page() -> String {
         tasks: Vec::new(),
     };
     let mut page = Page::default();
-    routes::collect_traffic(&[load], &state.routes_of(service), &mut page);
+    routes::collect_traffic(&[load], &state.assigned_routes(), &mut page);
     cluster::collect(&state, &Default::default(), &mut page);
     page.finish()
 }

@@ -3,6 +3,7 @@
 
 mod directories;
 mod files;
+mod gaps;
 mod kinds;
 mod network_moves;
 mod networks;
@@ -365,7 +366,7 @@ impl<'a> Planner<'a> {
         if skips_migrations {
             self.skipped.clear();
         }
-        Planned {
+        let mut planned = Planned {
             preview: self.preview,
             adoptions: self.adoptions,
             commit: ReleaseCommit {
@@ -383,6 +384,8 @@ impl<'a> Planner<'a> {
                 is_rotation: false,
                 snapshot: None,
             },
-        }
+        };
+        planned.announce_gaps(self.state, self.now);
+        planned
     }
 }

@@ -72,14 +72,14 @@ pub(super) fn check_protected_routes(stack: &Stack, tree: &Node, findings: &Find
 
 /// Returns the ports of a service's tasks that protected routes lead to, each with the route's address.
 fn protected_ports(stack: &Stack, spec: &ServiceSpec) -> Vec<(u16, String)> {
-    let own = spec.routes().into_iter().filter(is_protected);
+    let own = spec.routes().into_iter().filter(HttpRoute::is_protected);
     let mut ports = Vec::from_iter(own.map(|route| (route.port, route.address())));
     for selector in stack
         .selector_services
         .iter()
         .filter(|it| selects(it, spec))
     {
-        for route in selector.routes.iter().filter(|it| is_protected(it)) {
+        for route in selector.routes.iter().filter(|it| it.is_protected()) {
             let target = selector
                 .routed_port(route)
                 .map(|it| selector.ports[it].target());
@@ -88,10 +88,6 @@ fn protected_ports(stack: &Stack, spec: &ServiceSpec) -> Vec<(u16, String)> {
         }
     }
     ports
-}
-
-fn is_protected(route: &HttpRoute) -> bool {
-    !route.allow.is_empty() || route.basic_auth.is_some() || route.forward_auth.is_some()
 }
 
 fn selects(selector: &SelectorServiceSpec, spec: &ServiceSpec) -> bool {

@@ -167,6 +167,11 @@ impl HttpRoute {
         }
     }
 
+    /// Returns whether the route has an access rule.
+    pub const fn is_protected(&self) -> bool {
+        !self.allow.is_empty() || self.basic_auth.is_some() || self.forward_auth.is_some()
+    }
+
     /// Returns whether HTTP requests are redirected to HTTPS.
     pub fn redirects(&self) -> bool {
         self.redirects_for_password() || self.redirects_for_certificate()

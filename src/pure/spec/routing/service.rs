@@ -21,29 +21,6 @@ impl ServiceSpec {
         listed.chain(self.routes_from_labels()).collect()
     }
 
-    /// Pairs the port of each route with the port that the same route has in `older`. Empty if none has changed.
-    pub fn moved_route_ports(&self, older: &Self) -> Vec<(u16, u16)> {
-        let forwarding = |spec: &Self| {
-            let mut routes = spec.routes();
-            routes.retain(|it| it.redirect_to.is_none());
-            routes
-        };
-        let old_routes = forwarding(older);
-        let pair = |route: &HttpRoute| {
-            // The tasks of `older` already listen on the ports of all its routes.
-            let old = old_routes
-                .iter()
-                .find(|it| it.port == route.port)
-                .or_else(|| old_routes.iter().find(|it| it.address() == route.address()));
-            (route.port, old.map_or(route.port, |it| it.port))
-        };
-        let mut pairs: Vec<(u16, u16)> = forwarding(self).iter().map(pair).collect();
-        if pairs.iter().all(|(new, old)| new == old) {
-            pairs.clear();
-        }
-        pairs
-    }
-
     /// Returns whether a route forwards to a port to which none of `older` does.
     pub fn adds_route_port(&self, older: &Self) -> bool {
         let ports = |spec: &Self| -> BTreeSet<u16> {

@@ -16,7 +16,7 @@ use super::parts::{PublishedTable, TaskTables, set};
 use super::pods::PodContext;
 use super::policy_tables::PolicyCache;
 use super::recovery::RunningReleases;
-use super::route_handover::HeldAddresses;
+use super::routing::RoutedService;
 use super::routing_tables::RoutingTables;
 use super::selector_tables::SelectorCache;
 use super::shared_tables::{SharedTable, SharedTables};
@@ -112,27 +112,16 @@ impl AssignmentCache {
             state,
             &changes.services,
         );
-        let mut rerouted = &take(&mut self.routes_in_transition) | &changes.services;
-        let mut stacks = BTreeSet::new();
-        for service in changes.services.iter().filter_map(|id| state.service(*id)) {
-            if let Some(stack) = service.spec.stack()
-                && state.active_release(stack).is_some()
-                && stacks.insert(stack)
-            {
-                rerouted.extend(state.stack_services(stack).map(|member| member.id));
-            }
-            rerouted.extend(
-                state
-                    .route_rivals(service)
-                    .iter()
-                    .map(|(rival, _)| rival.id),
-            );
-        }
-        let mut held = HeldAddresses::default();
-        for service in rerouted {
-            self.update_routes(state, service, &mut held, &mut changes);
-            self.update_ports(state, service);
-        }
+        self.update_routes_and_ports(state, &mut changes);
+        let transitional = self
+            .routes_in_transition
+            .iter()
+            .filter_map(|id| self.routing.services.get(id));
+        let transitional = Vec::from_iter(transitional.cloned());
+        let in_effect = transitional.iter().flat_map(|it| &it.routes);
+        let hosts_in_effect = BTreeMap::from_iter(in_effect.rev().map(|it| (it.host.as_str(), it)));
+        let secrets_in_effect =
+            BTreeSet::from_iter(transitional.iter().flat_map(|it| it.option_secrets()));
         for service in changes.services {
             self.update_service(&old, state, service);
         }
@@ -141,13 +130,15 @@ impl AssignmentCache {
             if state.interim_certificate(&host).is_some() {
                 self.interim_hosts.insert(host.clone());
             }
-            let certificate = state.assigned_certificate(&host).map(Arc::new);
+            let route = hosts_in_effect.get(host.as_str()).copied();
+            let certificate = state.assigned_certificate(&host, route).map(Arc::new);
             let challenge = state.assigned_challenge(&host);
             set(&mut self.routing.certificates, host.clone(), certificate);
             set(&mut self.routing.challenges, host, challenge);
         }
         for name in changes.secrets {
-            let passwords = state.assigned_passwords(&name);
+            let passwords =
+                state.assigned_passwords(&name, secrets_in_effect.contains(name.as_str()));
             set(&mut self.routing.passwords, name, passwords);
         }
         self.networks.update(&old, state);
@@ -250,40 +241,34 @@ impl AssignmentCache {
         }
     }
 
-    /// Adds the hosts and secrets that the service's routes used, or use now, to `changes`.
-    fn update_routes(
-        &mut self,
-        state: &State,
-        id: ServiceId,
-        held: &mut HeldAddresses,
-        changes: &mut Changes,
-    ) {
-        let service = state.service(id);
-        if service.is_some_and(|service| state.has_routes_in_transition(service)) {
-            self.routes_in_transition.insert(id);
+    /// Adds the hosts and secrets that the routes used, or use now, to `changes`.
+    fn update_routes_and_ports(&mut self, state: &State, changes: &mut Changes) {
+        let mut ids = &self.routes_in_transition | &changes.services;
+        self.routes_in_transition = state.services_in_transition(&ids);
+        ids.extend(&self.routes_in_transition);
+        let services = || {
+            ids.iter()
+                .filter_map(|id| state.service(*id))
+                .map(Arc::as_ref)
+        };
+        let mut routes = state.route_table(services());
+        let mut ports = state.port_table(services());
+        for id in &ids {
+            let routed = routes
+                .remove(id)
+                .and_then(RoutedService::join)
+                .map(Arc::new);
+            for entry in routed.iter().chain(self.routing.services.get(id)) {
+                changes
+                    .hosts
+                    .extend(entry.routes.iter().map(|route| route.host.clone()));
+                changes
+                    .secrets
+                    .extend(entry.option_secrets().map(str::to_owned));
+            }
+            set(&mut self.routing.services, *id, routed);
+            set(&mut self.published, *id, ports.remove(id).map(Arc::new));
         }
-        let routed = service
-            .and_then(|service| state.routed_service(service, held))
-            .map(Arc::new);
-        for entry in routed.iter().chain(self.routing.services.get(&id)) {
-            changes
-                .hosts
-                .extend(entry.routes.iter().map(|route| route.host.clone()));
-            changes
-                .secrets
-                .extend(entry.option_secrets().map(str::to_owned));
-        }
-        set(&mut self.routing.services, id, routed);
-    }
-
-    fn update_ports(&mut self, state: &State, id: ServiceId) {
-        let service = state.service(id);
-        if service.is_some_and(|service| state.has_contested_port(service)) {
-            self.routes_in_transition.insert(id);
-        }
-        let ports = service.map(|it| state.published_ports_of(it));
-        let ports = ports.filter(|it| !it.is_empty()).map(Arc::new);
-        set(&mut self.published, id, ports);
     }
 
     fn update_service(&mut self, old: &State, state: &State, id: ServiceId) {

@@ -5,7 +5,6 @@
 //! except for the tables that the agent still has (`shared_tables`), and continues with differences
 //! (`delta`).
 
-mod auth_handover;
 mod cache;
 mod certificate_handover;
 pub(crate) mod changes;
@@ -21,6 +20,7 @@ mod network_cache;
 mod network_tables;
 mod networks;
 mod node_lists;
+pub(crate) mod offers;
 mod parts;
 mod pods;
 mod policies;
@@ -29,8 +29,7 @@ mod published;
 mod pull_secrets;
 mod recovery;
 mod request_share;
-mod route_handover;
-mod route_transition;
+mod route_table;
 mod routing;
 mod routing_tables;
 mod selector_tables;
@@ -408,6 +407,11 @@ impl State {
     /// Returns whether new connections are sent to a task.
     fn is_backend(&self, task: &Task) -> bool {
         task.is_serving() && self.is_reachable(task)
+    }
+
+    /// Unlike [`Self::is_backend`], it includes a task that listens on only some of its published ports.
+    fn takes_connections(&self, task: &Task) -> bool {
+        (task.is_serving() || !task.open_ports().is_empty()) && self.is_reachable(task)
     }
 
     fn is_reachable(&self, task: &Task) -> bool {

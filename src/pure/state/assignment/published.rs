@@ -1,16 +1,19 @@
 //! The routing mesh ports in an assignment.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::extension::ProxyProtocol;
+use swarmr_spec::extension::{PortBinding, ProxyProtocol};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
+use super::offers::{Rank, scope};
 use crate::State;
-use crate::objects::service::{Rollout, Service};
+use crate::objects::release_progress::contend_for_host_port;
+use crate::objects::service::Service;
 use crate::objects::task::Task;
 
 /// A port that is published on every node.
@@ -40,46 +43,167 @@ pub struct PublishedPort {
     pub masquerade: bool,
 }
 
+struct Offer {
+    port: PublishedPort,
+    bindings: Vec<PortBinding>,
+    rank: Rank,
+}
+
 impl State {
     pub fn published_ports(&self) -> Vec<PublishedPort> {
-        let services = self.services();
-        services
-            .flat_map(|it| self.published_ports_of(it))
-            .collect()
+        let table = self.port_table(self.services().map(Arc::as_ref));
+        table.into_values().flatten().collect()
     }
 
-    pub(super) fn published_ports_of(&self, service: &Service) -> Vec<PublishedPort> {
-        let mut published = Vec::new();
-        let Some(network) = self.mesh_network(service) else {
-            return published;
+    /// Returns the ports for which `services` have the best offers. They must include all that are in transition
+    /// with one of them.
+    pub(super) fn port_table<'a>(
+        &self,
+        services: impl Iterator<Item = &'a Service>,
+    ) -> BTreeMap<ServiceId, Vec<PublishedPort>> {
+        let offers = Vec::from_iter(services.flat_map(|it| self.port_offers(it)));
+        let mut by_number: BTreeMap<(Protocol, u16), Vec<&Offer>> = BTreeMap::new();
+        for offer in &offers {
+            by_number
+                .entry((offer.port.protocol, offer.port.published))
+                .or_default()
+                .push(offer);
+        }
+        let mut table: BTreeMap<ServiceId, Vec<PublishedPort>> = BTreeMap::new();
+        for Offer {
+            port,
+            bindings,
+            rank,
+        } in &offers
+        {
+            let overlaps = |theirs: &PortBinding| bindings.iter().any(|ours| ours.overlaps(theirs));
+            let mut rivals = by_number
+                .get(&(port.protocol, port.published))
+                .into_iter()
+                .flatten();
+            if !rivals.any(|it| {
+                it.port.service != port.service
+                    && it.rank > *rank
+                    && it.bindings.iter().any(overlaps)
+            }) {
+                table.entry(port.service).or_default().push(port.clone());
+            }
+        }
+        table
+    }
+
+    /// Returns the ports that a service's outdated tasks have and a release has moved, each with the tasks' spec
+    /// and the services that publish it now.
+    pub(crate) fn given_up_ports<'a>(
+        &self,
+        service: &'a Service,
+    ) -> Vec<(&'a ServiceSpec, &'a PortConfig, Vec<&Service>)> {
+        let mut given_up = BTreeMap::new();
+        let has_releases = service
+            .spec
+            .stack()
+            .is_some_and(|it| self.stack_history(it).is_some());
+        for spec in self
+            .outdated_specs(service)
+            .into_values()
+            .filter(|_| has_releases)
+        {
+            for port in spec
+                .ports()
+                .iter()
+                .filter(|it| it.publish_mode == PublishMode::Ingress)
+            {
+                let takers = self
+                    .service_index
+                    .publishers(port.protocol, port.published_port);
+                let takers: Vec<&Service> = takers
+                    .filter_map(|id| self.service(id))
+                    .map(Arc::as_ref)
+                    .collect();
+                let can_take = |it: &&Service| {
+                    it.id != service.id
+                        && scope(it) == scope(service)
+                        && !contend_for_host_port(spec, &it.spec)
+                };
+                if !takers.is_empty() && takers.iter().all(can_take) {
+                    given_up.insert((port.protocol, port.published_port), (spec, port, takers));
+                }
+            }
+        }
+        given_up.into_values().collect()
+    }
+
+    fn port_offers(&self, service: &Service) -> Vec<Offer> {
+        let given_up = self.given_up_ports(service);
+        let network = match self.mesh_network(service) {
+            Some(network) => Some(self.backend_network(service, network)),
+            None => (given_up.first())
+                .and_then(|(spec, ..)| self.networks_of(spec).first().copied())
+                .filter(|it| self.is_meshed(*it)),
         };
-        let network = self.backend_network(service, network);
+        let Some(network) = network else {
+            return Vec::new();
+        };
+        let outdated = self.outdated_specs(service);
         let has_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
-        let serving = self
+        let tasks = self
             .tasks_of(service.id)
-            .filter(|task| task.is_serving() || !task.open_ports().is_empty())
-            .filter(|task| self.is_reachable(task))
-            .flat_map(|task| task.attachments.iter().map(move |it| (task, it)))
-            .filter(|(_, attachment)| attachment.network == network);
-        let serving: Vec<(&Arc<Task>, Ipv4Addr)> =
-            serving.map(|(task, it)| (task, it.address)).collect();
-        for port in &service.endpoint.ports {
-            if port.publish_mode == PublishMode::Ingress && self.serves_port(service, port) {
-                let target_of = |task: &Task| target_port(service, port, task);
-                let serving = serving.iter().filter(|(task, _)| {
-                    task.is_serving()
-                        || task
-                            .open_ports()
-                            .contains(&(port.protocol, target_of(task)))
-                });
-                // All backends share one target, so the old one stays until a task serves the new one.
-                let targets = serving.clone().map(|(task, _)| target_of(task));
-                let target = targets
-                    .min_by_key(|it| *it != port.target_port)
-                    .unwrap_or(port.target_port);
-                let serving = serving.filter(|(task, _)| target_of(task) == target);
-                let extension = service.spec.port_extension(port);
-                published.push(PublishedPort {
+            .filter(|task| self.takes_connections(task));
+        let tasks: Vec<(&Task, Ipv4Addr)> = tasks
+            .filter_map(|task| {
+                Some((
+                    &**task,
+                    task.attachments
+                        .iter()
+                        .find(|it| it.network == network)?
+                        .address,
+                ))
+            })
+            .collect();
+        let declared = service
+            .endpoint
+            .ports
+            .iter()
+            .filter(|it| it.publish_mode == PublishMode::Ingress);
+        let declared = declared.map(|port| (&*service.spec, port, true));
+        let mut offers = Vec::new();
+        for (spec, port, is_declared) in
+            declared.chain(given_up.iter().map(|it| (it.0, it.1, false)))
+        {
+            let own_target = |task: &Task| match outdated.get(&task.spec_version) {
+                Some(old) => target_in(old, port),
+                None => is_declared.then_some(port.target_port),
+            };
+            let offering = tasks
+                .iter()
+                .filter(|(task, _)| own_target(task).is_some())
+                .count() as u64;
+            // A port that no task offers yet is tried on the old ones.
+            let fallback = Some(port.target_port).filter(|_| is_declared && offering == 0);
+            let serving = tasks.iter().filter_map(|&(task, address)| {
+                let target = own_target(task).or(fallback)?;
+                let listens =
+                    task.is_serving() || task.open_ports().contains(&(port.protocol, target));
+                listens.then_some((task, address, target))
+            });
+            // All backends share one target, so the old one stays until a task serves the new one.
+            let target = (serving.clone().map(|it| it.2))
+                .min_by_key(|it| *it != port.target_port)
+                .unwrap_or(port.target_port);
+            let serving = Vec::from_iter(serving.filter(|it| it.2 == target));
+            let ipv6 = serving
+                .iter()
+                .filter(|it| has_ipv6 && takes_ipv6(it.0, port.protocol));
+            let extension = spec.port_extension(port);
+            offers.push(Offer {
+                rank: self.rank_offer(
+                    service,
+                    is_declared,
+                    offering.min(serving.len() as u64),
+                    service.wakes(),
+                ),
+                bindings: spec.bindings(port),
+                port: PublishedPort {
                     service: service.id,
                     service_name: service.name().to_owned(),
                     protocol: port.protocol,
@@ -88,53 +212,13 @@ impl State {
                     host_ips: extension.map(|it| it.host_ips.clone()).unwrap_or_default(),
                     proxy_protocol: extension.and_then(|it| it.proxy_protocol),
                     network,
-                    masquerade: self.needs_masquerade(&service.spec, network, port.protocol),
-                    backends: serving.clone().map(|(_, address)| *address).collect(),
-                    backends6: serving
-                        .filter(|(task, _)| has_ipv6 && takes_ipv6(task, port.protocol))
-                        .map(|(_, address)| *address)
-                        .collect(),
-                });
-            }
+                    masquerade: self.needs_masquerade(spec, network, port.protocol),
+                    backends: serving.iter().map(|it| it.1).collect(),
+                    backends6: ipv6.map(|it| it.1).collect(),
+                },
+            });
         }
-        published
-    }
-
-    /// Returns whether a service shares a port with another, as during a rename. Both remain if the release
-    /// neither succeeds nor rolls back.
-    pub(super) fn has_contested_port(&self, service: &Service) -> bool {
-        let mut ports = service.endpoint.ports.iter();
-        ports.any(|port| !self.port_rivals(service, port).is_empty())
-    }
-
-    fn port_rivals(&self, service: &Service, port: &PortConfig) -> Vec<&Service> {
-        let overlaps = |rival: &Service, other: &PortConfig| {
-            let ours = service.spec.bindings(port);
-            let mut theirs = rival.spec.bindings(other).into_iter();
-            other.publish_mode == PublishMode::Ingress
-                && theirs.any(|theirs| ours.iter().any(|ours| ours.overlaps(&theirs)))
-        };
-        self.service_index
-            .publishers(port.protocol, port.published_port)
-            .filter(|id| *id != service.id && port.publish_mode == PublishMode::Ingress)
-            .filter_map(|id| self.service(id).map(Arc::as_ref))
-            .filter(|rival| {
-                rival
-                    .endpoint
-                    .ports
-                    .iter()
-                    .any(|other| overlaps(rival, other))
-            })
-            .collect()
-    }
-
-    fn serves_port(&self, service: &Service, port: &PortConfig) -> bool {
-        let precedence = |service: &Service| {
-            let is_rolling = service.rollout.as_ref().is_some_and(Rollout::is_unfinished);
-            self.precedence(service, !is_rolling)
-        };
-        let mut rivals = self.port_rivals(service, port).into_iter();
-        rivals.all(|rival| precedence(rival) < precedence(service))
+        offers
     }
 
     /// Returns whether tasks of `spec` would not reply through `network` to a client outside it.
@@ -158,13 +242,14 @@ impl State {
     }
 }
 
-/// Returns the target that a published port has in the task's own spec.
-fn target_port(service: &Service, port: &PortConfig, task: &Task) -> u16 {
-    let key = |it: &PortConfig| (it.publish_mode, it.protocol, it.published_port);
-    service
-        .outgoing_spec(task.spec_version)
-        .and_then(|spec| spec.ports().iter().find(|it| key(it) == key(port)))
-        .map_or(port.target_port, |it| it.target_port)
+/// Returns the target that a published port has in an older spec, which may leave its number to the cluster.
+fn target_in(spec: &ServiceSpec, port: &PortConfig) -> Option<u16> {
+    let same = spec.ports().iter().find(|it| {
+        (it.publish_mode, it.protocol) == (port.publish_mode, port.protocol)
+            && (it.published_port == port.published_port
+                || (it.published_port == 0 && it.target_port == port.target_port))
+    });
+    same.map(|it| it.target_port)
 }
 
 /// Returns whether a task accepts traffic over IPv6. This is known only for TCP, and assumed

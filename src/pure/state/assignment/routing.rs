@@ -1,7 +1,8 @@
 //! The HTTP routes in an assignment, with their backends, certificates and passwords.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
@@ -11,7 +12,6 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::entry_point::AssignedEntryPoint;
 use super::request_share::{request_share, split};
-use super::route_handover::HeldAddresses;
 use super::selectors::AssignedSelector;
 use crate::objects::node::Node;
 use crate::objects::selector::SelectorService;
@@ -64,8 +64,7 @@ pub struct RouteBackend {
     pub address: Ipv4Addr,
     /// Its relative share of the service's requests. With 0, it gets none.
     pub weight: u32,
-    /// Each routed port with the task's own, for the member of a selector service and for an old task
-    /// in a rollout that changes a route's port.
+    /// The port of each route that it serves, with its own. Empty if it serves all routes on their ports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<(u16, u16)>,
 }
@@ -104,6 +103,46 @@ pub(super) struct RoutedService {
 }
 
 impl RoutedService {
+    /// Joins a service's entries of [`State::route_table`] for the nodes. Those select a route's backends only by
+    /// its port, so each route gets a number of its own, which `targets` maps back to the real port.
+    pub(super) fn join(mut entries: Vec<Self>) -> Option<Self> {
+        if entries.len() < 2 {
+            return entries.pop().filter(|it| !it.routes.is_empty());
+        }
+        let mut numbers = BTreeSet::new();
+        let mut routes = Vec::new();
+        let mut backends: BTreeMap<TaskId, RouteBackend> = BTreeMap::new();
+        for entry in &entries {
+            for route in &entry.routes {
+                let port = (route.port..=u16::MAX)
+                    .chain(1..route.port)
+                    .find(|it| numbers.insert(*it))?;
+                for backend in &entry.backends {
+                    if let Some(own) = backend.port(route) {
+                        let blank = || RouteBackend {
+                            targets: Vec::new(),
+                            ..backend.clone()
+                        };
+                        backends
+                            .entry(backend.task)
+                            .or_insert_with(blank)
+                            .targets
+                            .push((port, own));
+                    }
+                }
+                routes.push(HttpRoute {
+                    port,
+                    ..route.clone()
+                });
+            }
+        }
+        Some(Self {
+            routes,
+            backends: backends.into_values().collect(),
+            ..entries.pop()?
+        })
+    }
+
     pub(super) fn option_secrets(&self) -> impl Iterator<Item = &str> {
         self.routes.iter().flat_map(|route| route.option_secrets())
     }
@@ -126,28 +165,21 @@ impl RoutedService {
 }
 
 impl State {
-    /// Returns a service's routes as they are sent to the nodes.
-    pub fn routes_of(&self, service: &Service) -> Vec<AssignedRoute> {
-        let routed = self.routed_service(service, &mut HeldAddresses::default());
-        routed.iter().flat_map(RoutedService::assigned).collect()
-    }
-
     /// Returns the routes of all services and selector services, ordered by their IDs.
     pub fn assigned_routes(&self) -> Vec<AssignedRoute> {
-        let unrouted = self
-            .services_in_releases()
-            .filter(|service| self.route_index.routes_of(service.id).is_empty());
-        let mut held = HeldAddresses::default();
-        let services = self
-            .routed_services()
-            .chain(unrouted)
-            .filter_map(|it| self.routed_service(it, &mut held));
+        let entries = self.all_route_entries().into_values().flatten();
+        entries
+            .flat_map(|it| Vec::from_iter(it.assigned()))
+            .collect()
+    }
+
+    fn all_route_entries(&self) -> BTreeMap<ServiceId, Vec<RoutedService>> {
+        let mut table = self.route_table(self.services().map(Arc::as_ref));
         let selectors = self.routed_selectors();
         let selectors =
             selectors.filter_map(|it| self.routed_members(it, &self.assigned_selector(it)?));
-        let mut all: Vec<RoutedService> = services.chain(selectors).collect();
-        all.sort_by_key(|it| it.service);
-        all.iter().flat_map(RoutedService::assigned).collect()
+        table.extend(selectors.map(|it| (it.service, vec![it])));
+        table
     }
 
     /// Returns whether a route has a task, a manual endpoint or an external name to lead to, starts
@@ -187,53 +219,29 @@ impl State {
         let Some(settings) = self.routing_settings(node) else {
             return AssignedRouting::default();
         };
-        let routes = self.assigned_routes();
-        let mut hosts: BTreeSet<&str> = routes.iter().map(|it| it.route.host.as_str()).collect();
-        hosts.extend(self.ui_host());
-        let passwords = routes.iter().flat_map(|it| it.route.option_secrets());
-        let mut passwords: BTreeSet<&str> = passwords.collect();
-        // A route in transition may not use its new secret yet.
-        for specified in self.route_index.routes.values() {
-            passwords.extend(specified.iter().flat_map(|route| route.option_secrets()));
-        }
-        let password = |name: &str| Some((name.to_owned(), self.assigned_passwords(name)?));
+        let entries = self.all_route_entries().into_values();
+        let entries = Vec::from_iter(entries.filter_map(RoutedService::join));
+        let routes = Vec::from_iter(entries.iter().flat_map(RoutedService::assigned));
+        // A route of a current spec may not be in effect yet.
+        let declared = self.route_index.routes.values().flat_map(|it| it.iter());
+        let all = Vec::from_iter(routes.iter().map(|it| &it.route).chain(declared));
+        let mut hosts: BTreeMap<&str, Option<&HttpRoute>> = BTreeMap::new();
+        hosts.extend(all.iter().rev().map(|it| (it.host.as_str(), Some(*it))));
+        hosts.extend(self.ui_host().map(|host| (host, None)));
+        let passwords = BTreeSet::from_iter(all.iter().flat_map(|it| it.option_secrets()));
+        let password = |name: &str| Some((name.to_owned(), self.assigned_passwords(name, true)?));
         AssignedRouting {
             settings: Some(settings),
             certificates: Vec::from_iter(
-                hosts.iter().filter_map(|it| self.assigned_certificate(it)),
+                hosts
+                    .iter()
+                    .filter_map(|(host, route)| self.assigned_certificate(host, *route)),
             ),
-            challenges: Vec::from_iter(hosts.iter().filter_map(|it| self.assigned_challenge(it))),
+            challenges: Vec::from_iter(hosts.keys().filter_map(|it| self.assigned_challenge(it))),
             passwords: passwords.into_iter().filter_map(password).collect(),
             routes,
             ..AssignedRouting::default()
         }
-    }
-
-    pub(super) fn routed_service(
-        &self,
-        service: &Service,
-        held: &mut HeldAddresses,
-    ) -> Option<RoutedService> {
-        let routes = self.route_index.routes_of(service.id);
-        let network = if !routes.is_empty() {
-            self.backend_network(service, self.route_network(&service.spec)?)
-        } else if self.held_routes(service).is_empty() {
-            return None;
-        } else {
-            self.route_network(&self.before_release(service)?.spec)?
-        };
-        let mut routed = RoutedService {
-            service: service.id,
-            name: service.name().to_owned(),
-            routes: routes.to_vec(),
-            network,
-            backends: self.route_backends(service, network),
-            wakes: service.wakes(),
-        };
-        if self.has_routes_in_transition(service) {
-            self.adapt_routes_to_tasks(service, &mut routed, held);
-        }
-        Some(routed)
     }
 
     /// Returns a selector service's routes, with the serving members of `assigned` as backends.
@@ -274,7 +282,11 @@ impl State {
         })
     }
 
-    fn route_backends(&self, service: &Service, network: NetworkId) -> Vec<RouteBackend> {
+    pub(super) fn route_backends(
+        &self,
+        service: &Service,
+        network: NetworkId,
+    ) -> Vec<RouteBackend> {
         let serving = self.tasks_of(service.id).filter(|it| self.is_backend(it));
         let backends = serving.filter_map(|task| {
             let attachment = task.attachments.iter().find(|it| it.network == network)?;
@@ -284,10 +296,7 @@ impl State {
                 node,
                 address: attachment.address,
                 weight: self.weight(task, node).into(),
-                targets: service
-                    .outgoing_spec(task.spec_version)
-                    .map(|old| service.spec.moved_route_ports(old))
-                    .unwrap_or_default(),
+                targets: Vec::new(),
             };
             Some((task.spec_version == service.spec_version, backend))
         });
@@ -308,17 +317,19 @@ impl State {
         new
     }
 
-    /// Returns the certificate that a host's incumbent or first route asks for, if it exists.
-    pub(super) fn assigned_certificate(&self, host: &str) -> Option<AssignedCertificate> {
+    /// Returns the certificate that a host's incumbent or first route asks for, if it exists. `in_effect` decides
+    /// for a host that no current spec has.
+    pub(super) fn assigned_certificate(
+        &self,
+        host: &str,
+        in_effect: Option<&HttpRoute>,
+    ) -> Option<AssignedCertificate> {
         let first = self.routes_for_host(host).first().map(|(_, route)| *route);
-        let source = match self.incumbent_route(host).or(first) {
-            Some(route) => route.certificate_source(),
-            None => self
-                .services_in_releases()
-                .flat_map(|service| self.held_routes(service))
-                .find(|route| route.host == host)?
-                .certificate_source(),
-        };
+        let source = self
+            .incumbent_route(host)
+            .or(first)
+            .or(in_effect)?
+            .certificate_source();
         let pem = match source? {
             source if !source.is_issued() => self.supplied_certificate(&source)?.clone(),
             source => {
@@ -342,12 +353,17 @@ impl State {
         is_routed.then(|| (challenge.token.clone(), challenge.answer.clone()))
     }
 
-    /// Returns the value of a secret if a route uses it for basic authentication or backend TLS.
-    pub(super) fn assigned_passwords(&self, name: &str) -> Option<SecretPayload> {
+    /// Returns the value of a secret if a route uses it for basic authentication or backend TLS: one of a current
+    /// spec, or one that `is_in_effect`.
+    pub(super) fn assigned_passwords(
+        &self,
+        name: &str,
+        is_in_effect: bool,
+    ) -> Option<SecretPayload> {
         let users = self.route_index.secret_users(name);
         let mut routes = users.flat_map(|id| self.route_index.routes_of(id));
-        let is_used = routes.any(|route| route.option_secrets().any(|it| it == name))
-            || self.transition_uses_secret(name);
+        let is_used =
+            is_in_effect || routes.any(|route| route.option_secrets().any(|it| it == name));
         is_used.then(|| self.route_secret(name).cloned().unwrap_or_default())
     }
 }

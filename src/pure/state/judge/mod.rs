@@ -3,5 +3,7 @@
 
 pub mod convergence;
 mod operation;
+pub mod gaps;
+mod handover;
 mod release;
 pub mod snapshot;

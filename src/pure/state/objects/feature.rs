@@ -106,6 +106,8 @@ features! {
             until_then: "An archive is restored with its top folder.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
+        /// A rollback keeps a new service that has taken a route until the earlier one serves it again.
+        RoutesOutlastRollback;
         /// A binding records that its node has taken it over.
         ConfirmedBindings;
     }

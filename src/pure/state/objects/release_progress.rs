@@ -171,9 +171,12 @@ impl State {
 pub fn are_exclusive(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let hosts =
         |spec: &ServiceSpec| -> BTreeSet<_> { spec.routes().iter().map(|it| it.host()).collect() };
-    !hosts(one).is_disjoint(&hosts(other))
-        || common_ports(one, other).next().is_some()
-        || cannot_overlap(one, other)
+    !hosts(one).is_disjoint(&hosts(other)) || cannot_coexist(one, other)
+}
+
+/// Like [`are_exclusive`], but the services may have hosts in common.
+pub(crate) fn cannot_coexist(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    common_ports(one, other).next().is_some() || cannot_overlap(one, other)
 }
 
 /// Returns each pair of the specs' ports that have the same fixed number.

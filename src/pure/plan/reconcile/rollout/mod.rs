@@ -5,7 +5,6 @@ pub(crate) mod drain;
 pub(crate) mod failure_policy;
 pub(crate) mod flight;
 pub(crate) mod handover;
-mod moved_routes;
 pub(crate) mod probation;
 pub(crate) mod rebalance;
 pub(crate) mod steps;

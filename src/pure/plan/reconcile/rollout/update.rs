@@ -6,16 +6,17 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder, UpdatePolicy};
 use swarmr_state::encoding::messages::rollback_cause;
-use swarmr_state::objects::dependency::Unmet;
+use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Feature, Task};
 
 use super::flight::{self, InFlightSlots, Progress};
 use super::strategy::{Pacer, Strategy};
-use super::{drain, moved_routes, probation, steps};
+use super::{drain, probation, steps};
 use crate::nodes::admission::Admission;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
@@ -114,10 +115,12 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         .rollout
         .as_ref()
         .is_some_and(|it| it.state == RolloutState::Updating);
-    let unmet = if is_updating && !dirty.is_empty() {
-        depends::unmet(reconciler, true).or_else(|| moved_routes::unmet(reconciler))
-    } else {
+    let unmet = if dirty.is_empty() {
         None
+    } else if is_updating {
+        depends::unmet(reconciler, true).or_else(|| awaited_successor(reconciler))
+    } else {
+        awaited_successor(reconciler)
     };
     show_dependency(reconciler, unmet.as_ref());
     match unmet {
@@ -153,6 +156,19 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         let monitor = monitor_time(reconciler, &policy);
         record(reconciler, settled, monitor, stage);
     }
+}
+
+/// Returns the service that is to take over a route or a port that only this one's old tasks serve.
+fn awaited_successor(reconciler: &mut ServiceReconciler<'_>) -> Option<Unmet> {
+    let state = reconciler.state;
+    let successor = state.awaited_successor(reconciler.service, reconciler.now)?;
+    // No change of the successor makes this service due.
+    reconciler.wake(reconciler.now + Nanos::from_secs(1));
+    Some(Unmet {
+        service: successor.name().to_owned(),
+        condition: Condition::Healthy,
+        standing: DependencyState::Updating,
+    })
 }
 
 /// Records that an update waits for a dependency, and names that in its message.

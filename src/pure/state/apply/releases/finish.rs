@@ -8,7 +8,6 @@ use sha2::{Digest as _, Sha256};
 use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 
-use crate::State;
 use crate::apply::replay::level5;
 use crate::command::{Op, ReleaseVerdict};
 use crate::objects::job::completed_by_run;
@@ -16,10 +15,11 @@ use crate::objects::migration::can_complete;
 use crate::objects::rejected::Rejected;
 use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::objects::release_progress::{
-    Baseline, ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive,
+    Baseline, ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive, cannot_coexist,
 };
 use crate::objects::selector::route_id;
 use crate::objects::task::DesiredState;
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn finish_release(
@@ -124,7 +124,7 @@ impl State {
         }
     }
 
-    /// Prepares the releases of earlier levels for [`crate::Feature::ServiceKinds`]. They have not waited for
+    /// Prepares the releases of earlier levels for [`Feature::ServiceKinds`]. They have not waited for
     /// every service that exits, which must not count as a server that has stopped.
     pub(in crate::apply) fn migrate_releases(&mut self) {
         let completed = self.services().filter(|it| {
@@ -211,7 +211,11 @@ impl State {
             let spec = self.require_service(id)?.spec.clone();
             let has_successor = saved().any(|it| {
                 self.service_named(&it.target.spec.name).is_none()
-                    || are_exclusive(&spec, &it.target.spec)
+                    || if self.supports(Feature::RoutesOutlastRollback) {
+                        cannot_coexist(&spec, &it.target.spec)
+                    } else {
+                        are_exclusive(&spec, &it.target.spec)
+                    }
             }) || undo.selector_services.values().any(Option::is_some);
             if obsolete_migrations.contains(&id) {
                 self.skip_migration(index, at, id);

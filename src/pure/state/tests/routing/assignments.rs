@@ -284,6 +284,85 @@ fn tasks_get_requests_only_in_the_form_of_their_own_route() {
     }
 }
 
+#[test]
+fn each_task_gets_only_the_addresses_that_it_was_started_for() {
+    let served = |routing: AssignedRouting| {
+        let mut lines = Vec::new();
+        for it in routing.routes {
+            let tasks = Vec::from_iter(it.backends.iter().map(|backend| backend.task));
+            assert!(
+                it.backends
+                    .iter()
+                    .all(|backend| backend.port(&it.route) == Some(80))
+            );
+            lines.push((it.route.address(), it.route.is_protected(), tasks));
+        }
+        lines
+    };
+    let mut cluster = CheckedCluster::new();
+    let mixed = cluster.after(|log| {
+        log.create(
+            1,
+            routed("web", &["a.test=80", "old.test=80,allow=10.0.0.0/8"]),
+        );
+        log.running(1, 1, 1);
+        accepted(update_spec(
+            log,
+            1,
+            image(routed("web", &["a.test=80", "new.test=80"]), "web:2"),
+        ));
+        log.running(2, 1, 2);
+    });
+    let expected = [
+        ("a.test".to_owned(), false, vec![task(1), task(2)]),
+        ("new.test".to_owned(), false, vec![task(2)]),
+        ("old.test".to_owned(), true, vec![task(1)]),
+    ];
+    assert_eq!(served(mixed), expected);
+}
+
+#[test]
+fn a_path_that_is_given_up_gets_the_protection_of_the_shorter_one() {
+    let mut cluster = CheckedCluster::new();
+    let routing = cluster.after(|log| {
+        log.create(1, routed("web", &["a.test=80", "a.test/api=80"]));
+        log.running(1, 1, 1);
+        let protected = routed("web", &["a.test=80,allow=10.0.0.0/8"]);
+        accepted(update_spec(log, 1, image(protected, "web:2")));
+    });
+    assert_eq!(routing.routes.len(), 2);
+    assert!(routing.routes.iter().all(|it| it.route.is_protected()));
+}
+
+#[test]
+fn a_moved_port_stays_with_the_old_tasks_until_its_new_service_serves() {
+    let publishers = |cluster: &mut CheckedCluster| {
+        cluster.sessions.sync(&cluster.log.state);
+        let ports = cluster.log.state.published_ports().into_iter();
+        Vec::from_iter(ports.map(|it| (it.service, it.backends.len())))
+    };
+    let with_port = |name: &str| publishing(in_stack(name, &[]), 8080, PublishMode::Ingress);
+    let mut cluster = CheckedCluster::new();
+    let log = &mut cluster.log;
+    accepted(log.create(2, with_port("app")));
+    log.running(1, 2, 1);
+    let update = Op::UpdateService {
+        id: service(2),
+        version: log.version_of(2),
+        change: Box::new(ServiceChange::Spec(in_stack("app", &[]))),
+        login: None,
+    };
+    let create = Op::CreateService {
+        id: service(1),
+        spec: Box::new(with_port("front")),
+        login: None,
+    };
+    begin_release(log, vec![update, create], Vec::new());
+    assert_eq!(publishers(&mut cluster), [(service(2), 1)]);
+    cluster.log.running(2, 1, 1);
+    assert_eq!(publishers(&mut cluster), [(service(1), 1)]);
+}
+
 fn in_stack(name: &str, routes: &[&str]) -> ServiceSpec {
     let mut spec = routed(&format!("shop_{name}"), routes);
     spec.labels
