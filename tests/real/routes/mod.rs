@@ -3,6 +3,7 @@
 pub(super) mod acme;
 mod dns;
 mod examples;
+mod handover;
 mod options;
 mod rollouts;
 mod run;

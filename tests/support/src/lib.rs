@@ -3,6 +3,7 @@
 pub mod golden_file;
 pub mod manual;
 pub mod nftables;
+pub mod routed_stack;
 mod wait;
 
 pub use wait::WaitLimit;

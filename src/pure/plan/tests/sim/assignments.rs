@@ -81,14 +81,14 @@ impl World {
 
 /// The leader's cache, and both ends of the nodes' sessions.
 #[derive(Default)]
-struct Sessions {
+pub(crate) struct Sessions {
     cache: AssignmentCache,
     /// For each node, the assignment that was sent last and the one that the node has built.
     nodes: BTreeMap<NodeId, (AssignmentParts, AssignmentParts)>,
 }
 
 impl Sessions {
-    fn check(&mut self, state: &State) {
+    pub(crate) fn check(&mut self, state: &State) {
         // A selection that changes even for tasks that do not.
         let tasks = state.tasks().skip(state.index() as usize % 3).step_by(2);
         let drained: BTreeSet<TaskId> = tasks.map(|task| task.id).collect();

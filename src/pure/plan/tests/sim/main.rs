@@ -24,6 +24,7 @@ mod properties;
 mod protection;
 mod retries;
 mod rounds;
+mod route_handover;
 mod routes;
 mod runs;
 mod script;
