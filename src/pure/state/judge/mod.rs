@@ -2,8 +2,8 @@
 //! a new format level.
 
 pub mod convergence;
-mod operation;
 pub mod gaps;
 mod handover;
+mod operation;
 mod release;
 pub mod snapshot;
