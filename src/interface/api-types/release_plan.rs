@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,8 @@ use crate::release::StackRelease;
 
 /// The size limit of a [`ReleaseRequest`].
 pub const MAX_REQUEST_BYTES: usize = 64 << 20;
+/// How long the request that applies a release may spend on its snapshot.
+pub const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(300);
 
 /// What a client needs to know before it plans a release. The stack need not exist.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
@@ -115,6 +118,12 @@ pub struct ReleaseOptions {
     /// For a plan: have a node pull the images that this needs to know, as applying it does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull_images: bool,
+    /// Take no snapshot of the stack's volumes first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_snapshot: bool,
+    /// Refuse the request if it cannot take the snapshot that its plan has promised.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub require_snapshot: bool,
     /// The target of a rollback. By default, the previous release that succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
@@ -147,6 +156,9 @@ pub struct ReleasePlan {
     pub warnings: Vec<String>,
     /// The services that do not change, and have not converged.
     pub unconverged: Vec<String>,
+    /// Whether it first takes a snapshot of the stack's volumes. The digest does not depend on that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub takes_snapshot: bool,
     /// The target, if it is a rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,

@@ -1,7 +1,7 @@
 //! Requests for the releases of stacks.
 
 use swarmr_api_types::release::StackRelease;
-use swarmr_api_types::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
+use swarmr_api_types::release_plan::{ReleasePlan, ReleaseRequest, SNAPSHOT_DEADLINE, StackStatus};
 
 use crate::deploy::RESOLVE_DEADLINE;
 use crate::{Client, ClientError, api};
@@ -32,7 +32,10 @@ impl Client {
         request: &ReleaseRequest,
     ) -> Result<u64, ClientError> {
         let request = api::stacks::apply(stack).json(request);
-        let created = self.with_deadline(RESOLVE_DEADLINE).call(request).await?;
+        let created = self
+            .with_deadline(RESOLVE_DEADLINE + SNAPSHOT_DEADLINE)
+            .call(request)
+            .await?;
         Ok(created.release)
     }
 

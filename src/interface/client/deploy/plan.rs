@@ -156,6 +156,7 @@ impl Plan {
         }
         let preview = preview?;
         request.options.after = Some(newest.as_ref().map_or(0, |it| it.release));
+        request.options.require_snapshot = preview.takes_snapshot;
         request.options.plan_digest = Some(preview.digest.clone());
         Ok(Self {
             stack,

@@ -4,6 +4,7 @@ use test_support::manual::{Page, bytes, count};
 
 use super::limits::{self, CLUSTER};
 use super::{releases, webhook};
+use crate::releases::snapshot;
 
 #[test]
 fn cluster_limits_are_current() {
@@ -58,6 +59,13 @@ fn cluster_limits_are_current() {
         )
         .figures("| Users |", &[count(CLUSTER.users)])
         .figures("are left out.", &[bytes(releases::TOTAL_BYTES)])
+        .figures(
+            "| Snapshot before a release",
+            &[
+                count(snapshot::ENTRIES_MAX),
+                bytes(snapshot::COPIED_BYTES_MAX),
+            ],
+        )
         .figures("`Authorization`", &[bytes(webhook::HEADER_BYTES_MAX)])
         .figures("| Kubernetes objects", &[bytes(limits::DOCUMENT_BYTES)])
         .assert_current();

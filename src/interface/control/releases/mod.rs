@@ -14,6 +14,7 @@ mod rotation;
 mod runs;
 mod services;
 mod slots;
+pub(crate) mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -43,6 +44,7 @@ use swarmr_state::{Feature, Op, RegistryAuth, State};
 pub use self::directories::FoundDirectories;
 pub use self::files::FileEntry;
 pub use self::slots::{Predecessor, SlotChange, SlotFacts, keeps_slots};
+pub use self::snapshot::ReleaseSnapshot;
 use crate::references::resolve_selector_network;
 use crate::request::{RequestContext, RequestError};
 
@@ -81,6 +83,8 @@ pub struct Planned {
     pub commit: ReleaseCommit,
     /// What these nodes must have done before the commit is proposed.
     pub adoptions: Vec<(NodeId, Adoption)>,
+    /// Whether it runs a job, or gives a new image to a service that writes to a volume.
+    pub may_change_data: bool,
 }
 
 #[derive(Debug)]
@@ -101,6 +105,7 @@ pub struct Planner<'a> {
     target: Option<&'a Release>,
     /// The services that get their specs without running.
     skipped: BTreeSet<ServiceId>,
+    runs_job: bool,
     /// See [`Deployment::disabled_services`].
     disabled: BTreeSet<String>,
     preview: ReleasePlan,
@@ -139,6 +144,7 @@ impl<'a> Planner<'a> {
             retries: true,
             target: None,
             skipped: BTreeSet::new(),
+            runs_job: false,
             disabled: BTreeSet::new(),
             preview: ReleasePlan::default(),
             service_warnings: Summary::default(),
@@ -361,6 +367,7 @@ impl<'a> Planner<'a> {
         let described = serde_json::to_vec(&(&self.preview.changes, self.preview.rollback_to));
         self.preview.digest = payload_digest(&described.unwrap_or_default()).hex();
         let baseline = self.baseline();
+        let may_change_data = self.runs_job || self.replaces_writer();
         let skips_migrations =
             !self.skipped.is_empty() && !self.state.supports(Feature::ServiceKinds);
         if skips_migrations {
@@ -369,6 +376,7 @@ impl<'a> Planner<'a> {
         let mut planned = Planned {
             preview: self.preview,
             adoptions: self.adoptions,
+            may_change_data,
             commit: ReleaseCommit {
                 stack: self.stack.to_owned(),
                 author: self.api.caller.name(),

@@ -57,6 +57,7 @@ impl Planner<'_> {
                 }
             };
             changes.record(spec, starts_tasks && !run.is_skipped);
+            self.runs_job |= starts_tasks && run.is_job && !run.is_skipped;
             if starts_tasks {
                 self.note_run(id, spec, &run);
             }

@@ -16,8 +16,12 @@ impl State {
         }
         let mut snapshots = self.stack_snapshots(&stack).to_vec();
         snapshots.push(snapshot);
-        while snapshots.len() > KEPT_SNAPSHOTS {
-            snapshots.remove(0);
+        let in_use = self.snapshots_in_use();
+        let is_spare = |snapshot: &StackSnapshot| in_use.iter().all(|(id, _)| *id != snapshot.id);
+        while snapshots.len() > KEPT_SNAPSHOTS
+            && let Some(oldest) = snapshots[..snapshots.len() - 1].iter().position(is_spare)
+        {
+            snapshots.remove(oldest);
         }
         let kept = KeptSnapshots {
             namespace: self.stack_namespace(&stack),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::{NodeId, Timestamp};
 
-use super::volume::NamespaceIdentity;
+use super::volume::{NamespaceIdentity, RestoreSource};
 use crate::State;
 
 /// How many snapshots a stack keeps.
@@ -127,7 +127,27 @@ impl State {
                 }
             }
         }
+        for (id, node) in self.snapshots_in_use() {
+            entry_of(assigned.entry(node).or_default(), id).is_in_use = true;
+        }
         assigned
+    }
+
+    /// Returns the IDs of the snapshots that active restores read or fill, each with a node.
+    pub(crate) fn snapshots_in_use(&self) -> Vec<(&str, NodeId)> {
+        let mut in_use = Vec::new();
+        for restore in self
+            .active_operations()
+            .filter_map(|it| it.spec.work.restore())
+        {
+            for volume in &restore.volumes {
+                in_use.push((restore.keep_as.as_str(), volume.node));
+                if let RestoreSource::Snapshot { id, node, .. } = &volume.source {
+                    in_use.push((id.as_str(), *node));
+                }
+            }
+        }
+        in_use
     }
 }
 

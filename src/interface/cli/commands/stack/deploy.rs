@@ -68,6 +68,9 @@ pub(super) struct DeployFlags {
     /// Like --supersede, and stop a running migration instead of letting it finish
     #[arg(long)]
     stop_migrations: bool,
+    /// Do not take a snapshot of the stack's volumes first
+    #[arg(long)]
+    no_snapshot: bool,
     /// Only print warnings and errors
     #[arg(short, long)]
     pub(super) quiet: bool,
@@ -150,6 +153,7 @@ pub(super) async fn release(
         imports_from: takeover.map(Takeover::node_id),
         supersede: args.supersede || args.stop_migrations,
         stop_migrations: args.stop_migrations,
+        no_snapshot: args.no_snapshot,
         keep_slots: args.keeps_slots,
         pull_images: args.keeps_slots && !args.dry_run,
         ..ReleaseOptions::default()

@@ -50,6 +50,9 @@ struct RollbackFlags {
     /// Stop a running migration instead of letting it finish
     #[arg(long)]
     stop_migrations: bool,
+    /// Do not take a snapshot of the stack's volumes first
+    #[arg(long)]
+    no_snapshot: bool,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -200,6 +203,7 @@ async fn roll_back(
         rollback_to: args.to,
         run_migrations: args.run_migrations,
         stop_migrations: args.stop_migrations,
+        no_snapshot: args.no_snapshot,
         ..ReleaseOptions::default()
     };
     let plan = async || {

@@ -10,7 +10,7 @@ use swarmr_api_types::release as wire;
 use swarmr_api_types::release_plan::{ReleasePlan, Rotation, StackStatus};
 use swarmr_control::compute;
 use swarmr_control::releases::{
-    Deployment, FoundDirectories, Planned, Planner, SlotFacts, keeps_slots,
+    Deployment, FoundDirectories, Planned, Planner, ReleaseSnapshot, SlotFacts, keeps_slots,
 };
 use swarmr_control::request::{RequestError, WriteError};
 use swarmr_http_server::error::ApiError;
@@ -71,11 +71,16 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
     let pulls = request.options.pull_images;
     let findings = survey(api, &state, &unrestricted, stack, &request, pulls).await?;
     let facts = &findings.facts;
+    let mut planned = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
+    if let Some(snapshot) = ReleaseSnapshot::of(api, &state, &request.options, &planned) {
+        let may_deploy = api.authorize_stack(stack, &unrestricted).is_ok();
+        snapshot.describe(&mut planned, may_deploy).await;
+    }
     let Planned {
         mut preview,
         commit,
         ..
-    } = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
+    } = planned;
     if !findings.missing.is_empty() && !request.rollback {
         preview.notes.push(format!(
             "the plan lacks the volumes of these images, which no node has yet: {}",
@@ -149,17 +154,27 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
         )));
     }
     let facts = &findings.facts;
+    let planned = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
+    let snapshot = ReleaseSnapshot::of(api, &state, options, &planned);
     let Planned {
         preview,
-        commit,
+        mut commit,
         adoptions,
-    } = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
+        ..
+    } = planned;
     if options
         .plan_digest
         .as_ref()
         .is_some_and(|it| *it != preview.digest)
     {
         return Err(changed_since_plan(stack));
+    }
+    if let Some(snapshot) = snapshot
+        && snapshot.is_due().await
+    {
+        // A release that will be refused must pause nothing, and displace no earlier snapshot.
+        compute::run(|| api.check_release(&commit, &unrestricted)).await?;
+        commit.snapshot = Some(snapshot.take().await?);
     }
     if !adoptions.is_empty() {
         compute::run(|| api.check_release(&commit, &unrestricted)).await?;

@@ -601,6 +601,10 @@ impl State {
     fn put_operation(&mut self, index: u64, mut operation: VolumeOperation) {
         let id = operation.id;
         let earlier = self.operations.remove(&id);
+        if operation.spec.work.restore().is_some() && (earlier.is_none() || operation.has_ended()) {
+            // Assignments name the snapshots that restores use.
+            self.touched.mark_all_assignments(index);
+        }
         let members = earlier.iter().flat_map(|it| it.members.services.keys());
         for service in members.chain(operation.members.services.keys()) {
             if self.services.contains_key(service) {
