@@ -12,8 +12,10 @@ use swarmr_api_types::SwarmInfo;
 use swarmr_client::{SshAddress, socket_directory};
 use swarmr_spec::shell::quote;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
-use tokio::process::{Child, ChildStderr};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader,
+};
+use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout};
 use tokio::time::timeout;
 
 use crate::connect::context::Context;
@@ -35,6 +37,9 @@ const MARKER: &str = "swarmr-shell";
 const INTERPRETER: &str = r#"sh -c 'IFS= read -r script && eval "$(printf %b "$script")"'"#;
 /// `-k` makes sudo read the password every time, so that it never reaches the interpreter.
 const SUDO_WITH_PASSWORD: &str = "sudo -S -k -p ''";
+/// Shows that sudo has read the password.
+const ROOT_MARKER: &str = "swarmr-root";
+const PASSWORD_DEADLINE: Duration = Duration::from_secs(30);
 /// Holds an uploaded artifact. Only root can create it, and `/tmp` is often mounted `noexec`.
 const STAGING: &str = "/var/lib/swarmr-setup";
 /// [`STAGING`] is a link to this directory if `/var` is mounted `noexec` too.
@@ -318,7 +323,7 @@ impl Shell {
             Privilege::User => (INTERPRETER.to_owned(), ""),
             Privilege::Sudo => (format!("sudo -n {INTERPRETER}"), ""),
             Privilege::SudoWithPassword(line) => {
-                (format!("{SUDO_WITH_PASSWORD} {INTERPRETER}"), line.as_str())
+                (after_password(SUDO_WITH_PASSWORD), line.as_str())
             }
         };
         let control_path = control_path(&self.control_directory);
@@ -330,7 +335,13 @@ impl Shell {
         ];
         let mut process = self.address.command(&options, &command).spawn()?;
         let mut pipe = process.stdin.take().ok_or_else(no_pipes)?;
-        let head = format!("{password}{}", encode(script));
+        let mut stdout = BufReader::new(process.stdout.take().ok_or_else(no_pipes)?);
+        if !password.is_empty() {
+            // After a failure, the exit status and sudo's message give the reason.
+            let sending = send_password(password, &mut pipe, &mut stdout);
+            drop(timeout(PASSWORD_DEADLINE, sending).await);
+        }
+        let head = encode(script);
         let mut input = head.as_bytes().chain(stdin);
         let write = async move {
             match tokio::io::copy(&mut input, &mut pipe).await {
@@ -339,7 +350,7 @@ impl Shell {
                 _ => Ok(()),
             }
         };
-        let stdout = read_text(process.stdout.take().ok_or_else(no_pipes)?);
+        let stdout = read_text(stdout);
         let stderr = read_text(process.stderr.take().ok_or_else(no_pipes)?);
         let ((), stdout, stderr) = tokio::try_join!(write, stdout, stderr)?;
         let status = process.wait().await?;
@@ -370,6 +381,27 @@ impl Login {
             server_address: words.nth(2).unwrap_or_default().to_owned(),
         })
     }
+}
+
+/// Returns the command that prints [`ROOT_MARKER`] through `sudo`, and then runs [`INTERPRETER`].
+fn after_password(sudo: &str) -> String {
+    format!(r#"{sudo} sh -c 'echo {ROOT_MARKER} && exec "$@"' sh {INTERPRETER}"#)
+}
+
+/// Waits until sudo has read the password. sudo-rs before 0.2.7 would swallow what follows it.
+async fn send_password(
+    line: &str,
+    stdin: &mut ChildStdin,
+    stdout: &mut BufReader<ChildStdout>,
+) -> io::Result<()> {
+    stdin.write_all(line.as_bytes()).await?;
+    let mut lines = stdout.take(MAX_OUTPUT_BYTES).split(b'\n');
+    while let Some(printed) = lines.next_segment().await? {
+        if printed.ends_with(ROOT_MARKER.as_bytes()) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the line that makes [`INTERPRETER`] run `script`.
@@ -431,6 +463,26 @@ mod tests {
         drop(pipe);
         let output = String::from_utf8(shell.wait_with_output().unwrap().stdout);
         assert_eq!(output.unwrap(), format!("{MARKER}\n{word}||token\n"));
+    }
+
+    #[tokio::test]
+    async fn a_sudo_that_reads_ahead_does_not_get_the_script() {
+        let sudo = r#"sh -c 'dd bs=4096 count=1 >/dev/null 2>&1; exec "$@"' sudo"#;
+        let mut shell = tokio::process::Command::new("sh")
+            .args(["-c", &after_password(sudo)])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut stdin = shell.stdin.take().unwrap();
+        let mut stdout = BufReader::new(shell.stdout.take().unwrap());
+        let sent = send_password("word\n", &mut stdin, &mut stdout).await;
+        sent.unwrap();
+        let script = encode("echo ran");
+        stdin.write_all(script.as_bytes()).await.unwrap();
+        drop(stdin);
+        assert_eq!(read_text(stdout).await.unwrap(), format!("{MARKER}\nran\n"));
+        assert!(shell.wait().await.unwrap().success());
     }
 
     #[test]
