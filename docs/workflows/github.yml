@@ -27,7 +27,7 @@ jobs:
     env:
       SWARMR_CREDENTIALS: ${{ secrets.SWARMR_PRODUCTION }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: curl -fsSL "$SWARMR_URL/install.sh" | sh -s -- --prefix ~/.local "$SWARMR_URL"
       - run: ~/.local/bin/swarmr deploy
 
@@ -39,7 +39,7 @@ jobs:
       SWARMR_CREDENTIALS: ${{ secrets.SWARMR_PREVIEWS }}
       SWARMR_NAMESPACE: previews
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: curl -fsSL "$SWARMR_URL/install.sh" | sh -s -- --prefix ~/.local "$SWARMR_URL"
       - run: ~/.local/bin/swarmr deploy -E "preview-${{ github.event.number }}"
 
