@@ -146,6 +146,15 @@ impl DesiredBalancing {
         published.map(|port| (port.protocol, port.port)).collect()
     }
 
+    /// Returns the published UDP ports that have a backend.
+    pub(crate) fn balanced_udp_ports(&self) -> BTreeSet<u16> {
+        self.published
+            .iter()
+            .filter(|port| port.protocol == Protocol::Udp && !port.backends.is_empty())
+            .map(|port| port.port)
+            .collect()
+    }
+
     /// Returns the published ports that this host must bind, with their relay settings. A port gets
     /// no relay target if its service's network is not installed on this host.
     pub(crate) fn holds(&self, overlay: &DesiredOverlay) -> BTreeMap<PortBinding, DesiredRelay> {

@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use serde::{Deserialize, Serialize};
+
 use super::nft::{Nft, NftError, Outcome};
 use super::policy::{DesiredPolicies, PolicyDrops, PolicyError, PolicyTable};
 use super::segment::{FamilyInputs, Ipv6Mapping};
@@ -15,6 +17,12 @@ pub struct Tables {
     v4: Nft<Ipv4Addr>,
     v6: Nft<Ipv6Addr>,
     policies: PolicyTable,
+    host: HostInputs,
+}
+
+/// The inputs of the tables that the desired overlays and load balancing lack.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostInputs {
     /// The underlay address of each peer, by its address inside the encrypted tunnel.
     tunnel_peers: Vec<(Ipv4Addr, Ipv4Addr)>,
     local_containers: Vec<Ipv4Addr>,
@@ -22,20 +30,31 @@ pub struct Tables {
 }
 
 impl Tables {
+    pub(crate) fn with_host_inputs(host: HostInputs) -> Self {
+        Self {
+            host,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn host_inputs(&self) -> &HostInputs {
+        &self.host
+    }
+
     /// Sets the peers whose packets the next `put` attributes to their nodes' addresses.
     pub(crate) fn set_tunnel_peers(&mut self, tunnel: Option<&DesiredTunnel>) {
         let peers = tunnel.into_iter().flat_map(|it| &it.peers);
-        self.tunnel_peers = peers.map(|it| (it.address, *it.endpoint.ip())).collect();
+        self.host.tunnel_peers = peers.map(|it| (it.address, *it.endpoint.ip())).collect();
     }
 
     /// Sets the addresses that the next `put` protects from invalid packets.
     pub(crate) fn set_local_containers(&mut self, addresses: Vec<Ipv4Addr>) {
-        self.local_containers = addresses;
+        self.host.local_containers = addresses;
     }
 
     /// Sets the interfaces and addresses whose replies the next `put` has follow the host's routing rules.
     pub(crate) fn set_source_routed(&mut self, addresses: &[(String, IpAddr)]) {
-        addresses.clone_into(&mut self.source_routed);
+        addresses.clone_into(&mut self.host.source_routed);
     }
 
     /// Updates the load balancer's tables to match `balance`, each in one transaction. A backend that is on no
@@ -48,18 +67,18 @@ impl Tables {
         // Both tables share the nftables generation counter. Report each table's edit to the other,
         // so that the edit is not mistaken for a change by another program.
         let v4 = FamilyInputs {
-            tunnel_peers: &self.tunnel_peers,
-            local_containers: &self.local_containers,
-            source_routed: &self.source_routed,
+            tunnel_peers: &self.host.tunnel_peers,
+            local_containers: &self.host.local_containers,
+            source_routed: &self.host.source_routed,
             ..FamilyInputs::v4(overlay, balance)
         };
         let one = self.v4.put(&v4).await?;
         self.v6.record_own_change(one.edit);
         let dual_stack = overlay.networks.iter().filter(|it| it.subnet6.is_some());
-        let local_containers = Ipv6Mapping::of(dual_stack).all(&self.local_containers);
+        let local_containers = Ipv6Mapping::of(dual_stack).all(&self.host.local_containers);
         let v6 = FamilyInputs {
             local_containers: &local_containers,
-            source_routed: &self.source_routed,
+            source_routed: &self.host.source_routed,
             ..FamilyInputs::v6(overlay, balance)
         };
         let other = self.v6.put(&v6).await?;

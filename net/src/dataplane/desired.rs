@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use super::DesiredRules;
 use super::message::PlaneRequest;
 use crate::balance::{DesiredActivation, DesiredRelay, PortBinding};
 use crate::dns::Table;
@@ -24,6 +25,7 @@ pub(super) struct DesiredPlane {
     /// `None` while no container is frozen.
     pub(super) thaw: Option<DesiredThaw>,
     pub(super) sleep: Option<DesiredActivation>,
+    pub(super) rules: Option<Box<DesiredRules>>,
 }
 
 impl DesiredPlane {
@@ -67,6 +69,7 @@ impl DesiredPlane {
             self.fence.clone().map(PlaneRequest::Fence),
             self.thaw.clone().map(PlaneRequest::Thaw),
             self.sleep.clone().map(PlaneRequest::Sleep),
+            self.rules.clone().map(PlaneRequest::Rules),
         ];
         requests.into_iter().flatten().collect()
     }

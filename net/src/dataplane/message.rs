@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::DesiredRules;
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{Answered, ListenProblem, Table};
 use crate::fence::DesiredFence;
@@ -18,7 +19,7 @@ use crate::tunnel::{DesiredTunnel, HandoverSettings, Traffic};
 /// The version of this program's data plane. The daemon replaces a running data plane process whose
 /// generation differs. Increment it whenever the messages change, and for any other change that
 /// justifies replacing a running process.
-pub(super) const GENERATION: u32 = 10;
+pub(super) const GENERATION: u32 = 11;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 
@@ -60,6 +61,8 @@ pub(super) enum PlaneRequest {
     Thaw(DesiredThaw),
     /// Ends this process's tunnel, and requests its descriptors if it can become the successor's.
     HandOverTunnel(Box<DesiredTunnel>),
+    /// Sets the firewall rules that the process restores while no daemon is connected.
+    Rules(Box<DesiredRules>),
 }
 
 /// Metrics of the data plane process. A component that is not running is `None`.

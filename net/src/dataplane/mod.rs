@@ -3,8 +3,9 @@
 //! containers that must not run twice when the node's lease expires, and the timer that ends the
 //! pause of a snapshot.
 //!
-//! Bridges, forwarding entries and nftables rules live in the kernel and need no process. The rest
-//! runs in a small separate process. The daemon starts that process, reconnects to it through a
+//! Bridges, forwarding entries and nftables rules live in the kernel and need no process, except to
+//! restore the rules after a flush (`rules`). The rest runs in a small separate process.
+//! The daemon starts that process, reconnects to it through a
 //! Unix socket after a daemon restart, and sends it the complete desired state, which the process
 //! keeps. [`Plane`] holds the services, [`serve`] runs the process, and [`Remote`] is the daemon's
 //! client. [`PlaneHandle`] abstracts over running them in that process or in the daemon.
@@ -17,11 +18,13 @@ mod message;
 mod plane;
 mod port_53;
 mod remote;
+mod rules;
 mod server;
 mod services;
 
 pub use plane::Plane;
 pub use remote::{Launch, Remote, RemoteError};
+pub(crate) use rules::DesiredRules;
 pub use server::{ServeError, serve};
 pub(crate) use services::PlaneHandle;
 

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
+use super::rules::{Custody, restore_without_daemon};
 use super::{Plane, handover};
 use crate::balance::HeldSocket;
 use crate::error_chain;
@@ -82,8 +83,12 @@ pub(super) async fn serve_as(
         shutdown: stop,
         generation,
         path,
+        custody: watch::Sender::default(),
     });
-    server.accept(listener).await;
+    tokio::select! {
+        () = server.clone().accept(listener) => {}
+        () = restore_without_daemon(server.custody.subscribe(), &server.path) => {}
+    }
     Ok(())
 }
 
@@ -138,6 +143,7 @@ struct Server {
     shutdown: CancellationToken,
     generation: u32,
     path: PathBuf,
+    custody: watch::Sender<Custody>,
 }
 
 /// Whether to keep a connection open.
@@ -162,8 +168,10 @@ impl Server {
                 continue;
             };
             let server = self.clone();
+            server.custody.send_modify(|it| it.connections += 1);
             tokio::spawn(async move {
                 server.serve_connection(stream).await;
+                server.custody.send_modify(|it| it.connections -= 1);
                 drop(permit);
             });
         }
@@ -176,6 +184,10 @@ impl Server {
                 () = self.shutdown.cancelled() => return,
                 request = receive::<PlaneRequest>(&mut stream) => request,
             };
+            // The rules are about to be removed, or to become a successor's.
+            if matches!(request, Ok(PlaneRequest::End | PlaneRequest::HandOver)) {
+                self.custody.send_modify(|it| it.rules = None);
+            }
             let next = match request {
                 Ok(PlaneRequest::HandOver) => return self.hand_over(stream).await,
                 Ok(request) => self.answer(request, &mut stream).await,
@@ -243,6 +255,10 @@ impl Server {
             }
             PlaneRequest::Sleep(desired) => {
                 self.plane.lock().await.set_activation(&desired);
+                PlaneResponse::Done
+            }
+            PlaneRequest::Rules(rules) => {
+                self.custody.send_modify(|it| it.rules = Some(rules));
                 PlaneResponse::Done
             }
             PlaneRequest::Callers => {

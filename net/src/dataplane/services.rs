@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::message::PlaneStats;
-use super::{Plane, Remote, RemoteError};
+use super::{DesiredRules, Plane, Remote, RemoteError};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
 use crate::error_chain;
@@ -62,6 +62,18 @@ impl PlaneHandle {
                 Ok(())
             }
             Self::Subprocess(remote) => remote.set_activation(desired).await,
+        }
+    }
+
+    pub(crate) const fn outlives_daemon(&self) -> bool {
+        matches!(self, Self::Subprocess(_))
+    }
+
+    /// Sets the firewall rules that a separate process restores while no daemon runs.
+    pub(crate) async fn set_rules(&mut self, rules: Box<DesiredRules>) -> Result<(), RemoteError> {
+        match self {
+            Self::InProcess { .. } => Ok(()),
+            Self::Subprocess(remote) => remote.set_rules(rules).await,
         }
     }
 

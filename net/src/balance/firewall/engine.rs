@@ -306,8 +306,13 @@ async fn is_firewalld_running() -> bool {
 /// Returns whether the engine uses its nftables backend. An engine that was switched to that
 /// backend has removed its iptables rules on purpose.
 async fn engine_uses_nftables() -> bool {
-    let arguments = ["list", "table", "ip", "docker-bridges"];
-    command::run("nft", &arguments, "", DEADLINE).await.is_ok()
+    nftables_listing(Family::V4).await.is_some()
+}
+
+/// Lists the table of the engine's nftables backend, if it exists.
+pub(super) async fn nftables_listing(family: Family) -> Option<String> {
+    let arguments = ["list", "table", family.nft_keyword(), "docker-bridges"];
+    command::run("nft", &arguments, "", DEADLINE).await.ok()
 }
 
 /// Returns the output of `iptables-save` for `family`, or `None` if the host has no iptables for

@@ -54,6 +54,13 @@ pub struct EngineRulesCache {
     written: Option<Content>,
 }
 
+/// The arguments with which another process opens an [`EngineRulesCache`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EngineRulesFile {
+    pub(crate) path: PathBuf,
+    pub(crate) boot_id: String,
+}
+
 impl EngineRulesCache {
     /// `path` must be in a directory that only root can write.
     pub fn new(path: PathBuf, boot_id: String) -> Self {
@@ -62,6 +69,14 @@ impl EngineRulesCache {
             boot_id,
             written: None,
         }
+    }
+
+    /// Returns `None` if the path cannot be sent as text.
+    pub(crate) fn file(&self) -> Option<EngineRulesFile> {
+        Some(EngineRulesFile {
+            path: self.path.to_str()?.into(),
+            boot_id: self.boot_id.clone(),
+        })
     }
 
     /// Returns `None` if the file is missing, damaged or from an earlier boot. The rules are then

@@ -19,6 +19,7 @@ use thiserror::Error;
 
 pub(crate) use self::engine::EngineRules;
 pub use self::engine_cache::EngineRulesCache;
+pub(crate) use self::engine_cache::EngineRulesFile;
 use self::rules::{FilterTable, Traffic, bridges};
 use super::obstruction::{self, Obstruction};
 use super::{Family, PortBinding};
@@ -54,6 +55,7 @@ struct Filter {
     needs_check: bool,
     /// Whether FORWARD had a drop policy when the table last had swarmr's rules.
     had_drop_policy: bool,
+    admits_engine_bridges: bool,
 }
 
 /// Whether FORWARD had a drop policy when the table last had swarmr's rules, for each family.
@@ -96,6 +98,15 @@ impl Firewall {
     /// Sets the published ports that the next `put` subjects to `DOCKER-USER` as input.
     pub(crate) fn set_relayed_ports(&mut self, relayed: BTreeSet<PortBinding>) {
         self.relayed = relayed;
+    }
+
+    /// Sets whether a drop policy of FORWARD spares the bridges of an engine with the nftables backend.
+    /// That engine has no iptables rules of its own, so the policy would cut its containers off.
+    pub(crate) fn admit_engine_bridges(&mut self, admits: bool) {
+        for filter in [&mut self.v4, &mut self.v6] {
+            filter.needs_check |= filter.admits_engine_bridges != admits;
+            filter.admits_engine_bridges = admits;
+        }
     }
 
     /// Returns the chains of other firewalls that drop traffic which swarmr's bridges need. Only
@@ -159,7 +170,7 @@ impl Filter {
 
     /// Lists the rules and corrects them. Returns whether it changed anything.
     async fn correct(&mut self, family: Family, traffic: &Traffic) -> Result<bool, FirewallError> {
-        let Some(table) = list(family).await? else {
+        let Some(table) = list(family, self.admits_engine_bridges).await? else {
             return Ok(false);
         };
         // A flush of the whole ruleset resets the policy but leaves forwarding on, which would make
@@ -185,7 +196,7 @@ impl Filter {
     ) -> Result<Vec<String>, FirewallError> {
         self.known = None;
         let mut found = Vec::new();
-        if let Some(table) = list(family).await? {
+        if let Some(table) = list(family, self.admits_engine_bridges).await? {
             let desired = table.desired(&traffic);
             found = table.differences(&desired);
             let has_new_policy = table.drops_forwarded_by_default() != self.had_drop_policy;
@@ -198,17 +209,25 @@ impl Filter {
 }
 
 /// Reads the filter table. Returns `None` if the host has no iptables for this family.
-async fn list(family: Family) -> Result<Option<FilterTable>, FirewallError> {
+async fn list(
+    family: Family,
+    with_engine_bridges: bool,
+) -> Result<Option<FilterTable>, FirewallError> {
     let program = match family {
         Family::V4 => "iptables",
         Family::V6 => "ip6tables",
     };
-    match command::run(program, &["-w", "5", "-S"], "", DEADLINE).await {
-        Ok(listing) => Ok(Some(FilterTable::parse(&listing))),
+    let mut table = match command::run(program, &["-w", "5", "-S"], "", DEADLINE).await {
+        Ok(listing) => FilterTable::parse(&listing),
         // It fails if the kernel lacks the table, or if `nft` has written rules that it cannot list.
-        Err(CommandError::Missing { .. } | CommandError::Failed { .. }) => Ok(None),
-        Err(other) => Err(other.into()),
+        Err(CommandError::Missing { .. } | CommandError::Failed { .. }) => return Ok(None),
+        Err(other) => return Err(other.into()),
+    };
+    if with_engine_bridges && table.drops_engine_traffic() {
+        let listing = engine::nftables_listing(family).await;
+        table.read_engine_bridges(&listing.unwrap_or_default());
     }
+    Ok(Some(table))
 }
 
 async fn restore(family: Family, script: &str) -> Result<(), FirewallError> {

@@ -17,6 +17,8 @@ pub(super) const USER_CHAIN: &str = "DOCKER-USER";
 const ISOLATION_CHAIN: &str = "DOCKER-ISOLATION-STAGE-1";
 /// The first of the engine's own chains from version 28.
 const ENGINE_FORWARD_CHAIN: &str = "DOCKER-FORWARD";
+/// The start of the chain that the engine's nftables backend has for each of its bridges.
+const BRIDGE_CHAIN: &str = "chain filter-forward-in__";
 /// The comment that identifies swarmr's rules in a chain.
 pub(super) const COMMENT: &str = "swarmr";
 
@@ -78,6 +80,8 @@ pub(super) struct FilterTable {
     foreign: BTreeMap<String, Vec<String>>,
     /// The built-in chains whose policy is not to accept.
     dropping: BTreeSet<String>,
+    /// The bridges that the engine filters in its own nftables table, and that FORWARD would drop.
+    engine_bridges: Bridges,
 }
 
 impl FilterTable {
@@ -115,6 +119,24 @@ impl FilterTable {
         self.dropping.contains(FORWARD)
     }
 
+    /// Returns whether FORWARD drops by default, and has none of the engine's rules. The jump to the
+    /// user chain stays after a switch to the nftables backend.
+    pub(super) fn drops_engine_traffic(&self) -> bool {
+        self.drops_forwarded_by_default()
+            && self.jump_to(ISOLATION_CHAIN).is_none()
+            && self.jump_to(ENGINE_FORWARD_CHAIN).is_none()
+    }
+
+    /// Takes the bridges from a listing of the engine's nftables table.
+    pub(super) fn read_engine_bridges(&mut self, listing: &str) {
+        let lines = listing.lines();
+        let names = lines.filter_map(|it| it.trim().strip_prefix(BRIDGE_CHAIN)?.strip_suffix(" {"));
+        // iptables reads a final `+` as a wildcard.
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        let names = names.filter(|name| name.chars().all(is_plain));
+        self.engine_bridges = names.map(str::to_owned).collect();
+    }
+
     fn filters(&self, chain: &str) -> bool {
         self.dropping.contains(chain) || self.foreign.get(chain).is_some_and(|it| !it.is_empty())
     }
@@ -137,10 +159,7 @@ impl FilterTable {
             }));
         };
         let bridges = || traffic.bridges.iter();
-        let both_directions = |suffix: &str| -> Vec<String> {
-            let matches = |bridge| ["-o", "-i"].map(|flag| format!("{flag} {bridge}{suffix}"));
-            bridges().flat_map(matches).collect()
-        };
+        let all_bridges = &traffic.bridges | &self.engine_bridges;
         if self.filters(INPUT) {
             add(INPUT, 0, &own_input(traffic), "ACCEPT");
         }
@@ -167,7 +186,7 @@ impl FilterTable {
             add(USER_CHAIN, 0, &within, "ACCEPT");
 
             // Load-balanced traffic follows the administrator's rules, and precedes the engine's.
-            let balanced = both_directions(" -m conntrack --ctstate DNAT");
+            let balanced = both_directions(&traffic.bridges, " -m conntrack --ctstate DNAT");
             add(FORWARD, user_jump + 1, &balanced, "ACCEPT");
             // Older engines move their isolation rules ahead of those whenever they create a network,
             // and for a moment ahead of the administrator's too. Only then are these copies reached.
@@ -175,9 +194,17 @@ impl FilterTable {
                 add(ISOLATION_CHAIN, 0, &balanced, USER_CHAIN);
                 add(ISOLATION_CHAIN, 0, &balanced, "ACCEPT");
             }
+            if !self.engine_bridges.is_empty() {
+                add(
+                    FORWARD,
+                    user_jump + 1,
+                    &both_directions(&all_bridges, ""),
+                    "ACCEPT",
+                );
+            }
         } else if self.filters(FORWARD) {
-            // The engine has no rules for these bridges here, and swarmr's own table filters them.
-            add(FORWARD, 0, &both_directions(""), "ACCEPT");
+            // The engine has no rules for these bridges here, and its own table or swarmr's filters them.
+            add(FORWARD, 0, &both_directions(&all_bridges, ""), "ACCEPT");
         }
         rules.sort_by(|a, b| a.chain.cmp(&b.chain));
         rules
@@ -224,6 +251,11 @@ impl FilterTable {
         script.push_str("COMMIT\n");
         script
     }
+}
+
+fn both_directions(bridges: &Bridges, suffix: &str) -> Vec<String> {
+    let matches = |bridge: &String| ["-o", "-i"].map(|flag| format!("{flag} {bridge}{suffix}"));
+    bridges.iter().flat_map(matches).collect()
 }
 
 /// Returns the matches for the packets to this host that swarmr's own table has already filtered.
@@ -319,6 +351,27 @@ mod tests {
                 format!("-I DOCKER-ISOLATION-STAGE-1 4 -i b {DNAT} {ACCEPT}"),
             ]
         );
+    }
+
+    #[test]
+    fn a_drop_policy_spares_the_bridges_of_the_nftables_backend() {
+        let engine = "table ip docker-bridges {\n\tchain filter-forward-in__docker0 {\n\t}\n\
+                      \tchain filter-forward-out__docker0 {\n\t}\n}\n";
+        for leftover in ["", "-A FORWARD -j DOCKER-USER\n"] {
+            let mut table = FilterTable::parse(&format!("-P FORWARD DROP\n{leftover}"));
+            assert!(table.drops_engine_traffic());
+            table.read_engine_bridges(engine);
+            let rules = table.desired(&traffic(network("b"), &[]));
+            for matches in ["-i b", "-o b", "-i docker0", "-o docker0"] {
+                let rule = Rule {
+                    chain: FORWARD.to_owned(),
+                    after: leftover.lines().count(),
+                    text: format!("{matches} {ACCEPT}"),
+                };
+                assert!(rules.contains(&rule), "{rule:?} in {rules:?}");
+            }
+        }
+        assert!(!FilterTable::parse(ENGINE_28).drops_engine_traffic());
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::Worker;
 use crate::balance::{DesiredActivation, DesiredBalancing, Flows, Outcome, PortBinding, Protocol};
 use crate::datapath::{DesiredState, Problem};
+use crate::dataplane::DesiredRules;
 use crate::overlay::{DesiredOverlay, Plan};
 
 /// The cleanup that remains after a desired state has been applied.
@@ -39,6 +40,8 @@ impl Worker {
         let ready = with_existing_bridges(&desired.overlay, plan.as_ref());
         self.firewall
             .set_relayed_ports(desired.balance.possibly_relayed_ports());
+        self.firewall
+            .admit_engine_bridges(desired.restore_engine_rules);
         self.tables.set_tunnel_peers(desired.tunnel.as_ref());
         self.tables.set_source_routed(self.overlay.source_routed());
         let outcome = if is_first {
@@ -68,6 +71,10 @@ impl Worker {
         self.is_overlay_complete = self.overlay.is_applied(&desired.overlay);
         if desired.tunnel.is_none() {
             self.tunnel(&desired, &mut problems).await;
+        }
+        if let Some(rules) = self.unsent_rules.take() {
+            let sent = self.services.set_rules(rules).await;
+            problems.extend(sent.err().map(Problem::from));
         }
         let before = self.desired.replace(desired);
         if is_first {
@@ -185,6 +192,16 @@ impl Worker {
                 self.flush_flows_of_new_udp_ports(&balance).await;
                 self.set_activation(&balance.activation(ready), problems)
                     .await;
+                if self.services.outlives_daemon() {
+                    let file = self.engine_rules_file.clone();
+                    self.unsent_rules = Some(Box::new(DesiredRules {
+                        overlay: ready.clone(),
+                        balance: balance.into_owned(),
+                        policies: desired.policies.clone(),
+                        host: self.tables.host_inputs().clone(),
+                        engine_rules: file.filter(|_| desired.restore_engine_rules),
+                    }));
+                }
                 outcome
             }
             Err(error) => {
@@ -209,12 +226,7 @@ impl Worker {
     /// Deletes conntrack entries that predate a newly published UDP port, so that the next packet
     /// is balanced even if the sender never pauses.
     async fn flush_flows_of_new_udp_ports(&mut self, balance: &DesiredBalancing) {
-        let served: BTreeSet<u16> = balance
-            .published
-            .iter()
-            .filter(|port| port.protocol == Protocol::Udp && !port.backends.is_empty())
-            .map(|port| port.port)
-            .collect();
+        let served = balance.balanced_udp_ports();
         for port in served.difference(&self.balanced_udp) {
             if let Err(error) = Flows::Before(Protocol::Udp, *port).forget().await {
                 tracing::warn!(%error, port, "cannot delete conntrack entries; existing UDP flows are not load-balanced");

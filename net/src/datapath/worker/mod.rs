@@ -19,8 +19,8 @@ use super::default_route::DefaultRoute;
 use super::drift::RepairHistory;
 use super::tunnel_backend::TunnelBackend;
 use super::{Comparison, DesiredState, Part, Problem, StartError, Stats};
-use crate::balance::{EngineRules, EngineRulesCache, Firewall, Tables};
-use crate::dataplane::PlaneHandle;
+use crate::balance::{EngineRules, EngineRulesCache, EngineRulesFile, Firewall, Tables};
+use crate::dataplane::{DesiredRules, PlaneHandle};
 use crate::fence::DesiredFence;
 use crate::overlay::{LinkEvents, Overlay};
 use crate::thaw::DesiredThaw;
@@ -66,6 +66,9 @@ pub(super) struct Worker {
     tables: Tables,
     firewall: Firewall,
     engine_rules: EngineRules,
+    engine_rules_file: Option<EngineRulesFile>,
+    /// What the current apply has written. The data plane gets it last, so that DNS does not wait.
+    unsent_rules: Option<Box<DesiredRules>>,
     /// The value of [`Tables::foreign_generation`] at the start of the last reconcile, or of the
     /// first apply. A different value means that another program has changed the ruleset.
     foreign_generation: Option<u32>,
@@ -114,6 +117,7 @@ impl Worker {
         problems: watch::Sender<Vec<String>>,
         awaited_services: watch::Sender<BTreeSet<Ipv4Addr>>,
     ) -> Result<Self, StartError> {
+        let engine_rules_file = cache.as_ref().and_then(EngineRulesCache::file);
         let engine_rules = EngineRules::new(cache);
         Ok(Self {
             overlay: Overlay::open()?,
@@ -121,6 +125,8 @@ impl Worker {
             tables: Tables::default(),
             firewall: Firewall::after(engine_rules.drop_policies()),
             engine_rules,
+            engine_rules_file,
+            unsent_rules: None,
             foreign_generation: None,
             firewall_generation: None,
             services,

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 use tokio::net::UnixStream;
 
+use super::DesiredRules;
 use super::client::{exchange, remove_all_tunnels};
 use super::desired::DesiredPlane;
 use super::message::{GENERATION, PlaneRequest, PlaneResponse, PlaneStats};
@@ -221,6 +222,21 @@ impl Remote {
                 self.retire_previous().await;
                 Ok(())
             }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Starts no process. One that starts later gets the rules with the rest of the desired state.
+    pub(super) async fn set_rules(&mut self, rules: Box<DesiredRules>) -> Result<(), RemoteError> {
+        if self.desired_state.rules.as_ref() == Some(&rules) {
+            return Ok(());
+        }
+        self.desired_state.rules = Some(rules.clone());
+        if self.stream.is_none() {
+            return Ok(());
+        }
+        match self.request(PlaneRequest::Rules(rules)).await? {
+            PlaneResponse::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
     }
