@@ -5,6 +5,7 @@
 //! new one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::assignment::{Assignment, NetworkEndpoint};
@@ -38,6 +39,8 @@ pub struct Exclusions {
     pub unready: BTreeSet<TaskId>,
     /// Unresponsive nodes. Existing connections to their tasks are kept.
     pub silent: BTreeMap<NodeId, PeerFailure>,
+    /// The addresses of tasks whose nodes have been down for long. Their connections are cut.
+    pub abandoned: BTreeSet<Ipv4Addr>,
     /// The subnets of this node's local container networks, to which no manual endpoint may lead.
     pub engine_subnets: Vec<Prefix>,
 }
@@ -65,6 +68,7 @@ impl Exclusions {
             dead,
             unready: BTreeSet::new(),
             silent,
+            abandoned: BTreeSet::new(),
             engine_subnets: Vec::new(),
         }
     }

@@ -11,6 +11,7 @@ pub(crate) mod health;
 mod idle;
 pub mod kernel_driver;
 mod local_tasks;
+mod lost_nodes;
 mod manual_endpoints;
 mod names;
 mod path_mtu;

@@ -27,6 +27,7 @@ use super::gossip_health::{Exclusions, GossipHealth};
 use super::health::peers::Reachability;
 use super::idle::IdleNetworks;
 use super::local_tasks::LocalTasks;
+use super::lost_nodes::LostNodes;
 use super::path_mtu::{PathMtus, packet_size};
 use super::progress::{Progress, Signals};
 use super::proxy::Submitter;
@@ -109,12 +110,14 @@ impl NetworkReconciler {
         let mut epoch = 0;
         let mut faults: Vec<String> = Vec::new();
         let mut path_mtus = PathMtus::default();
+        let mut lost_nodes = LostNodes::default();
         let mut status_changes = self.statuses.changes();
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
             status_changes.mark_unchanged();
             let tasks = LocalTasks::of(&self.statuses);
             let gossip = self.gossip.borrow_and_update().clone();
+            lost_nodes.update(&gossip, Instant::now());
             let measured_paths = self.paths.borrow_and_update().clone();
             let reachability = self.reachability.borrow_and_update().clone();
             let node_description = self.node_description.borrow_and_update().clone();
@@ -143,6 +146,7 @@ impl NetworkReconciler {
                 let mut exclusions = Exclusions::new(tasks.dead.clone(), &gossip, assignment);
                 exclusions.add_unreachable(&reachability.unreachable);
                 exclusions.unready = tasks.unready.clone();
+                exclusions.abandoned = lost_nodes.abandoned(assignment);
                 exclusions.engine_subnets =
                     node_description.host_network.engine_subnets().collect();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
@@ -178,6 +182,7 @@ impl NetworkReconciler {
                 .into_iter()
                 .chain(data_path.reapply_at)
                 .chain(data_path.idle.next_expiry())
+                .chain(lost_nodes.next_deadline())
                 .min();
             let next_retry = next_retry.filter(|_| assignment.is_some());
             tokio::select! {

@@ -47,7 +47,7 @@ pub struct AssignedNetwork {
     pub encrypted: bool,
     pub peers: Vec<Peer>,
     pub services: Vec<NetworkService>,
-    /// The addresses of tasks that have not ended and are still reachable. Established
+    /// The addresses of tasks that have not ended and may still be reachable. Established
     /// connections to these tasks are kept, even if the tasks accept no new ones.
     pub held: Vec<Ipv4Addr>,
     /// Running standalone containers on nodes that are not down.
@@ -298,9 +298,16 @@ impl State {
         hostname.filter(|hostname| hostname.len() <= NAME_BYTES_MAX)
     }
 
-    /// Returns whether established connections to a task are kept.
+    /// Returns whether established connections to a task are kept. A node that is down may only have
+    /// lost its link for a moment, so its tasks keep theirs until they are replaced for good.
     pub(super) fn keeps_connections(&self, task: &Task) -> bool {
-        !task.has_ended() && self.is_reachable(task)
+        let may_return = || {
+            let node = task.node.and_then(|node| self.node(node));
+            node.is_some_and(|it| it.is_down())
+                && task.status.state == TaskState::Running
+                && (task.is_wanted() || task.may_be_reinstated())
+        };
+        !task.has_ended() && (self.is_reachable(task) || may_return())
     }
 
     pub(super) fn live_task_addresses_on(&self, network: &Network) -> Vec<Ipv4Addr> {

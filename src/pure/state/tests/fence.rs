@@ -7,9 +7,10 @@ use swarmr_spec::service::PublishMode;
 
 use super::{Log, named, node, publishing, service, task};
 use crate::assignment::{AssignmentCache, Stamp};
-use crate::command::{NodeObservation, Op, Reply};
+use crate::command::{Change, NodeObservation, Op, Reply};
 use crate::objects::node::{NodeState, NodeStatus};
 use crate::objects::rejected::Rejected;
+use crate::objects::task::{DesiredState, Displaced};
 
 /// A strict service with its task on node 2.
 fn strict_cluster() -> Log {
@@ -91,7 +92,31 @@ fn a_task_keeps_its_traffic_without_its_daemon_unless_it_is_strict() {
             let assignment = parts.unwrap().into_assignment();
             let network = &assignment.networks[0];
             assert_eq!(network.services[0].endpoints[0].serving, serves);
-            assert_eq!(network.held.len(), usize::from(serves));
+            assert_eq!(network.held.len(), 1, "it has not been replaced");
         }
+    }
+}
+
+#[test]
+fn a_task_on_a_node_that_is_down_keeps_its_connections_until_it_is_replaced_for_good() {
+    let mut log = Log::started();
+    log.worker(2);
+    log.create(1, publishing(named("db"), 5432, PublishMode::Ingress));
+    log.running(1, 1, 1);
+    log.observe(1, NodeState::Down);
+    let task = task(1);
+    let desired = DesiredState::Shutdown;
+    let stop = Change::SetDesired { task, desired };
+    let displace = |displaced| Change::SetDisplaced { task, displaced };
+    let mut cache = AssignmentCache::default();
+    for (changes, held) in [
+        (vec![stop, displace(Displaced::Revocable)], 1),
+        (vec![displace(Displaced::Final)], 0),
+    ] {
+        log.plan(changes);
+        cache.update(&log.state, &BTreeSet::new());
+        let parts = cache.assignment(&log.state, node(2), Stamp::default());
+        let assignment = parts.unwrap().into_assignment();
+        assert_eq!(assignment.networks[0].held.len(), held);
     }
 }

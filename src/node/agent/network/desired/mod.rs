@@ -150,7 +150,7 @@ fn balancing(
             .networks
             .iter()
             .flat_map(|network| &network.held)
-            .filter(|address| !dead.contains(address))
+            .filter(|address| !dead.contains(address) && !exclusions.abandoned.contains(address))
             .copied()
             .collect(),
         waking: assignment
