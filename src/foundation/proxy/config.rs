@@ -38,8 +38,12 @@ pub struct Config {
 #[serde(default)]
 pub struct Readiness {
     pub port: u16,
-    /// Why the node should get no requests. `None` while it is ready.
+    /// Why the node should get no requests, whatever the state of the other nodes.
     pub unready_reason: Option<String>,
+    /// The node's fault score. Its lowest bit means that the node is out of touch with the cluster.
+    pub score: u8,
+    /// Whether other nodes count as better targets while most of them do not answer.
+    pub presumes_better_nodes: bool,
     /// An IPv4 address of this host that accepts connections only while its data path is intact.
     pub resolver: Option<SocketAddr>,
     /// The readiness endpoints of some other nodes.
@@ -170,6 +174,11 @@ pub struct Certificate {
     pub host: String,
     /// The chain and the key, in any order.
     pub pem: String,
+}
+
+impl Readiness {
+    /// The score of a node that serves nothing.
+    pub const WORST_SCORE: u8 = u8::MAX;
 }
 
 impl Config {

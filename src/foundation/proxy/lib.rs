@@ -5,11 +5,12 @@
 //!
 //! `tls` chooses certificates, `passwords` checks basic authentication, `rate_limit` counts each client's
 //! requests, and `hold` keeps requests for a service that is scaled to zero. `refusal` has the proxy's
-//! own responses, `readiness` answers the checks of load balancers, `self_check` decides that answer without
-//! a daemon, and `process` has its process and supervisor.
+//! own responses, `readiness` answers the checks of load balancers, `comparison` asks other nodes for
+//! their scores, and `process` has its process and supervisor.
 
 mod access_log;
 mod backend;
+mod comparison;
 pub mod config;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -27,7 +28,6 @@ mod readiness;
 mod refusal;
 mod repair;
 mod request;
-mod self_check;
 mod server;
 pub mod stats;
 mod table;

@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::Readiness;
 use crate::server::ACCEPT_RETRY_DELAY;
 use crate::server::proxy_protocol::{self, Start};
 
@@ -20,15 +21,46 @@ const CONNECTIONS_MAX: usize = 256;
 const CONNECTION_DEADLINE: Duration = Duration::from_secs(5);
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
-/// Shows other nodes' proxies that this node learns of new backends.
+/// Shows the proxies of 0.3.0 that this node learns of new backends.
 pub(crate) const DAEMON_HEADER: &str = "Swarmr-Daemon: running\r\n";
+pub(crate) const SCORE_HEADER: &str = "Swarmr-Score: ";
 
 /// What the endpoint answers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Status {
-    pub(crate) unready_reason: Option<String>,
+    /// What the daemon has sent last.
+    pub(crate) settings: Readiness,
     /// Whether the daemon has been gone for longer than a restart takes.
     pub(crate) is_daemon_stopped: bool,
+    /// Whether the proxy has since found the data plane gone, or its backends outdated.
+    pub(crate) has_failed_check: bool,
+    /// Whether other nodes were better targets at the last comparison.
+    pub(crate) is_outranked: bool,
+}
+
+impl Status {
+    pub(crate) fn score(&self) -> u8 {
+        if self.has_failed_check {
+            Readiness::WORST_SCORE
+        } else {
+            self.settings.score | u8::from(self.is_daemon_stopped)
+        }
+    }
+
+    pub(crate) fn needs_comparison(&self) -> bool {
+        self.settings.port != 0 && self.score() > 0
+    }
+
+    fn unready_reason(&self) -> Option<&str> {
+        let outranked = match self.score() {
+            0 => None,
+            _ if !self.is_outranked => None,
+            _ if self.is_daemon_stopped => Some("the daemon is stopped"),
+            1 => Some("the node is cut off from the leader"),
+            _ => Some("the node is cut off from the backends"),
+        };
+        self.settings.unready_reason.as_deref().or(outranked)
+    }
 }
 
 /// Answers one request on each connection, until `stop`.
@@ -84,10 +116,11 @@ fn respond(request_line: &str, status: &Status) -> String {
     } else {
         DAEMON_HEADER
     };
+    let score = status.score();
     let mut words = request_line.split_whitespace();
     let method = words.next().unwrap_or_default();
     let path = words.next().and_then(|target| target.split('?').next());
-    let (status, body) = match (method, path, &status.unready_reason) {
+    let (status, body) = match (method, path, status.unready_reason()) {
         // HAProxy checks with OPTIONS by default.
         ("GET" | "HEAD" | "OPTIONS", Some("/ready"), None) => ("200 OK", "ready\n".to_owned()),
         ("GET" | "HEAD" | "OPTIONS", Some("/ready"), Some(reason)) => {
@@ -100,7 +133,8 @@ fn respond(request_line: &str, status: &Status) -> String {
     };
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
-         {daemon_header}Cache-Control: no-store\r\nConnection: close\r\n\r\n{}",
+         {daemon_header}{SCORE_HEADER}{score}\r\nCache-Control: no-store\r\n\
+         Connection: close\r\n\r\n{}",
         body.len(),
         if method == "HEAD" { "" } else { &body }
     )
@@ -146,7 +180,7 @@ mod tests {
             );
             assert!(response.ends_with(end), "{response}");
         }
-        sender.send_modify(|it| it.unready_reason = Some("starting".to_owned()));
+        sender.send_modify(|it| it.settings.unready_reason = Some("starting".to_owned()));
         let response = send(address, "GET /ready").await;
         assert!(response.starts_with("HTTP/1.1 503"), "{response}");
         assert!(response.ends_with("not ready: starting\n"), "{response}");

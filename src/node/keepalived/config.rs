@@ -53,12 +53,14 @@ pub(crate) fn render(instances: &[Instance], files: Files<'_>) -> Result<String,
     // The script succeeds while the file is locked. Five failures take longer than a daemon restart.
     // When two holders meet, the loser advertises once more, so that the winner corrects the
     // neighbours' ARP caches. The delay lets the holder learn of a new candidate before that starts.
+    // The refresh wins the neighbours back from a node that took the address before it found that it
+    // was cut off. The holder never learns of that.
     let mut text = format!(
         "# Written by swarmr, which overwrites changes.
 global_defs {{
     vrrp_version 3
     vrrp_higher_prio_send_advert true
-    vrrp_garp_master_refresh 30
+    vrrp_garp_master_refresh 2
     vrrp_startup_delay 1
     max_auto_priority -1
     dynamic_interfaces

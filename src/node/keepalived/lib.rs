@@ -28,6 +28,10 @@ pub use config::Instance;
 pub use neighbours::find_neighbour;
 pub use witness::Witness;
 
+/// The age that a process needs before it may be reloaded. Versions 2.2.8 to 2.3.1 ignore all
+/// advertisements from then on if they are reloaded within their startup delay of 1 s.
+pub const RELOAD_AFTER: Duration = Duration::from_secs(3);
+
 const CONFIG: &str = "keepalived.conf";
 /// A copy of the configuration that the running process has been told to read.
 const LOADED: &str = "loaded.conf";
@@ -155,7 +159,7 @@ impl Keepalived {
     }
 
     /// Starts, adopts, reloads or stops the process so that it runs `instances`, and removes the
-    /// addresses that it has left behind. The priority must have been set.
+    /// addresses that it has left behind. The priority must have been set. See [`RELOAD_AFTER`].
     pub async fn apply(&self, instances: &[Instance]) -> Result<(), KeepalivedError> {
         if instances.is_empty() {
             return self.stop().await;

@@ -1,15 +1,16 @@
 //! Floating IP addresses on hosts that lack something, and the provider's command.
 
 use std::fs;
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
-use testhosts::{Host, Hosts, eventually};
+use testhosts::{Host, Hosts, WEB_PORT, eventually};
 
 use super::{
-    READY_PORT, create_service, ensure_removed, floating_ip, holders, hosts, install_keepalived,
-    keepalived_processes, wait_for_holder, wait_for_ready_status, wait_for_status, write_script,
+    READY_PORT, REQUEST_DEADLINE, create_service, ensure_removed, floating_ip, holders, hosts,
+    install_keepalived, keepalived_processes, wait_for_holder, wait_for_ready_status,
+    wait_for_status, write_script,
 };
 use crate::real::routes::swarmr;
 use crate::real::{WAIT_LIMIT, form_with_one_manager};
@@ -207,14 +208,72 @@ fn check_partial_faults(hosts: &Hosts) -> Result<()> {
         Ok(())
     })?;
 
+    // Its data plane restores the rules, so it is no worse than the other nodes.
     hosts.each(|host| host.kill_daemon())?;
-    for host in [&hosts[1], &hosts[2]] {
-        host.sh("nft flush ruleset")?.ok()?;
-        wait_for_ready_status(hosts, host, 503)?;
+    for flush in ["nft flush ruleset", "iptables -F; iptables -P FORWARD DROP"] {
+        worker.sh(flush)?.ok()?;
+        eventually("the published port is served again", WAIT_LIMIT, || {
+            let target = (worker.address(), WEB_PORT);
+            (0..8).try_for_each(|_| ensure_served(hosts, target))
+        })?;
     }
-    wait_for_ready_status(hosts, manager, 200)?;
-    hosts[1].start_daemon(&[])?;
-    wait_for_ready_status(hosts, &hosts[1], 200)
+    for host in hosts.iter() {
+        wait_for_ready_status(hosts, host, 200)?;
+    }
+    for process in hosts[2].processes_named(&["swarmr", "dataplane"]) {
+        process.signal(Signal::SIGKILL);
+    }
+    wait_for_ready_status(hosts, &hosts[2], 503)?;
+    manager.start_daemon(&[])?;
+    wait_for_ready_status(hosts, worker, 503)?;
+    wait_for_ready_status(hosts, manager, 200)
+}
+
+fn ensure_served(hosts: &Hosts, target: (Ipv4Addr, u16)) -> Result<()> {
+    let status = hosts.client().get(target, "/", REQUEST_DEADLINE)?.status;
+    ensure!(status == 200, "status {status}");
+    Ok(())
+}
+
+#[test]
+fn extended_of_two_nodes_that_lose_each_other_only_the_serving_one_holds() -> Result<()> {
+    let hosts = hosts(2)?;
+    hosts.explain(check_cut(&hosts))
+}
+
+fn check_cut(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    let worker = &hosts[1];
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    form_with_one_manager(hosts)?;
+    swarmr(manager, &format!("update --floating-ip {address}"))?;
+    let cut = |verb: &str| -> Result<()> {
+        for (host, peer) in [(manager, worker), (worker, manager)] {
+            let rule = format!("iptables {verb} INPUT -s {} -j DROP", peer.address());
+            host.sh(&rule)?.ok()?;
+        }
+        Ok(())
+    };
+    for (serving, stranded) in [(manager, worker), (worker, manager)] {
+        let constraint = format!("--constraint node.hostname=={}", serving.name());
+        create_service(manager, &constraint)?;
+        wait_for_status(manager, HEALTHY)?;
+        cut("-I")?;
+        eventually("the node without tasks withdraws", WAIT_LIMIT, || {
+            ensure_removed(hosts, stranded, address.into())
+        })?;
+        let holder = wait_for_holder(hosts, address)?;
+        ensure!(holder.name() == serving.name(), "{} holds", holder.name());
+        cut("-D")?;
+        eventually("it is a candidate again", WAIT_LIMIT, || {
+            ensure!(!keepalived_processes(stranded).is_empty(), "not yet");
+            Ok(())
+        })?;
+        wait_for_status(manager, HEALTHY)?;
+        swarmr(manager, "service rm web")?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -20,7 +20,7 @@ use super::launch::IDENTITY_VARIABLE;
 use super::message::{Activity, REQUEST_BYTES_MAX, Request, Response, receive, send};
 use super::{folder, privileges};
 use crate::tls::seed_random_generator;
-use crate::{Config, Proxy, Readiness, readiness, self_check};
+use crate::{Config, Proxy, comparison, readiness};
 
 /// How long a replaced process may keep its connections. It runs code that may lack security fixes.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -73,13 +73,13 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
         configured: watch::Sender::new(0),
         draining: watch::Sender::default(),
         readiness: watch::Sender::default(),
-        readiness_status: watch::Sender::default(),
         has_daemon: watch::Sender::new(false),
     };
     tokio::select! {
         () = server.accept(listener) => {}
         () = server.track_draining() => {}
         () = server.check_without_daemon() => {}
+        () = comparison::run(&server.readiness) => {}
         () = server.wait_until_retired() => {}
         () = wait_until_deleted(&socket.file) => {
             tracing::warn!("the proxy's control socket was deleted; exiting");
@@ -108,9 +108,7 @@ struct Server {
     configured: watch::Sender<u64>,
     /// All of the activity but `waiting`.
     draining: watch::Sender<Activity>,
-    /// What the daemon has sent last.
-    readiness: watch::Sender<Readiness>,
-    readiness_status: watch::Sender<readiness::Status>,
+    readiness: watch::Sender<readiness::Status>,
     /// Whether any control connection is open.
     has_daemon: watch::Sender<bool>,
 }
@@ -211,13 +209,15 @@ impl Server {
             proxy.configure(Arc::unwrap_or_clone(config))
         };
         let mut problems = tokio::task::spawn_blocking(apply).await?;
-        if let Some(readiness) = &readiness {
-            self.readiness_status.send_replace(readiness::Status {
-                unready_reason: readiness.unready_reason.clone(),
-                is_daemon_stopped: false,
-            });
-        }
-        self.readiness.send_replace(readiness.unwrap_or_default());
+        self.readiness.send_modify(|status| {
+            // A port that is about to close keeps its last answer.
+            match readiness {
+                Some(readiness) => status.settings = readiness,
+                None => status.settings.port = 0,
+            }
+            status.is_daemon_stopped = false;
+            status.has_failed_check = false;
+        });
         let mut unwanted = std::mem::take(&mut *listeners);
         for socket in sockets
             .into_iter()
@@ -250,7 +250,7 @@ impl Server {
         let proxy = self.proxy.clone();
         let stop = CancellationToken::new();
         let guard = stop.clone().drop_guard();
-        let status = self.readiness_status.subscribe();
+        let status = self.readiness.subscribe();
         self.serving.spawn(async move {
             match purpose {
                 Purpose::Http => proxy.serve(accepting, false, stop).await,
@@ -303,34 +303,28 @@ impl Server {
         }
     }
 
-    /// Makes the node unready once its daemon is absent, and other nodes are better targets or a request
-    /// shows that the backends have changed. The absence alone must not count, because all daemons may
-    /// be stopped together. The next daemon's configuration ends it.
+    /// Takes over the score once the daemon is absent. The next daemon's configuration ends that.
     async fn check_without_daemon(&self) {
-        let publish = |reason: Option<&str>| {
-            self.readiness_status.send_replace(readiness::Status {
-                unready_reason: reason.map(str::to_owned),
-                is_daemon_stopped: true,
-            });
-        };
         let mut has_daemon = self.has_daemon.subscribe();
         while has_daemon.wait_for(|it| !it).await.is_ok() {
             let undelivered = self.proxy.undelivered_requests();
-            let withdraw = async {
+            let check = async {
                 sleep(DAEMON_ABSENT_AFTER).await;
-                let readiness = self.readiness.borrow().clone();
-                // Other nodes must not count this one as a better target during its first check.
-                publish(readiness.unready_reason.as_deref());
-                while self.proxy.undelivered_requests() == undelivered {
-                    let reason = self_check::unready_reason(&readiness).await;
-                    publish(reason.or(readiness.unready_reason.as_deref()));
+                let resolver = self.readiness.borrow().settings.resolver;
+                loop {
+                    let mut has_failed = self.proxy.undelivered_requests() != undelivered;
+                    if let Some(resolver) = resolver {
+                        has_failed |= comparison::is_gone(resolver).await;
+                    }
+                    self.readiness.send_modify(|status| {
+                        status.is_daemon_stopped = true;
+                        status.has_failed_check = has_failed;
+                    });
                     sleep(HEARTBEAT).await;
                 }
-                publish(Some("the daemon is stopped, and the backends have changed"));
-                std::future::pending().await
             };
             tokio::select! {
-                () = withdraw => {}
+                () = check => {}
                 _ = has_daemon.wait_for(|it| *it) => {}
             }
         }

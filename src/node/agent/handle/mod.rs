@@ -84,7 +84,6 @@ pub struct Agent {
     outputs: Outputs,
     is_shutting_down: watch::Sender<bool>,
     absent_daemons: watch::Sender<BTreeSet<NodeId>>,
-    unreachable_managers: watch::Sender<BTreeSet<NodeId>>,
     has_session: watch::Sender<bool>,
     drift_checker: DriftChecker,
     standalone: Arc<Tracker>,
@@ -199,21 +198,13 @@ impl Agent {
             .send_if_modified(|known| std::mem::replace(known, nodes) != *known);
     }
 
-    /// Updates the managers that do not answer this node, which has long had no session.
-    pub(crate) fn set_unreachable_managers(&self, mut managers: BTreeSet<NodeId>) {
-        managers.remove(&self.node);
-        self.unreachable_managers
-            .send_if_modified(|known| std::mem::replace(known, managers) != *known);
-    }
-
     /// Subscribes to whether a leader is sending this node its assignments.
     pub fn has_session(&self) -> watch::Receiver<bool> {
         self.has_session.subscribe()
     }
 
-    /// Returns the previous value.
-    pub(crate) fn set_has_session(&self, has_session: bool) -> bool {
-        self.has_session.send_replace(has_session)
+    pub(crate) fn set_has_session(&self, has_session: bool) {
+        self.has_session.send_replace(has_session);
     }
 
     /// Updates the path MTUs to other nodes, to which the networks are then adjusted.

@@ -32,7 +32,6 @@ use crate::network::gossip_health::GossipHealth;
 use crate::network::health::HealthCheck;
 use crate::network::health::probes::Prober;
 use crate::network::progress::{Progress, Signals};
-use crate::network::proxy::cut_off::CutOffDetector;
 use crate::network::proxy::readiness::ReadinessMonitor;
 use crate::network::proxy::{self, ProxyDriver};
 use crate::network::reconciler::NetworkReconciler;
@@ -193,8 +192,8 @@ impl Agent {
         );
         let outputs = parts.outputs();
         let is_shutting_down = parts.readiness.is_shutting_down.clone();
-        let absent_daemons = parts.cut_off.absent_daemons.clone();
-        let unreachable_managers = parts.cut_off.unreachable_managers.clone();
+        let absent_daemons = parts.readiness.absent_daemons.clone();
+        let has_session = parts.readiness.has_session.clone();
         let drift_checker = parts.drift_checker(&assignment);
         store_group.tasks.spawn_critical(store::persist_loop(
             store,
@@ -262,8 +261,7 @@ impl Agent {
             outputs,
             is_shutting_down,
             absent_daemons,
-            unreachable_managers,
-            has_session: watch::Sender::new(false),
+            has_session,
             drift_checker,
             standalone,
             images,
@@ -296,7 +294,6 @@ struct Components {
     reconciler: NetworkReconciler,
     routes: proxy::Tracker,
     readiness: ReadinessMonitor,
-    cut_off: CutOffDetector,
     key_rotator: KeyRotator,
     watcher: Watcher,
     prober: Arc<Prober>,
@@ -328,9 +325,13 @@ impl Components {
         let progress = watch::Sender::new(Progress::default());
         let (proxy, routes) = proxy::connect(config.proxy.clone(), progress.subscribe());
         let directory = config.keepalived.as_ref().map(Keepalived::directory);
-        let cut_off = CutOffDetector::new(&proxy, driver.clone(), assignment.subscribe());
-        let readiness =
-            ReadinessMonitor::new(&proxy, &routes, cut_off.isolation.subscribe(), directory);
+        let readiness = ReadinessMonitor::new(
+            &proxy,
+            &routes,
+            driver.clone(),
+            assignment.subscribe(),
+            directory,
+        );
         let signals = Arc::new(Signals::default());
         let watcher = Watcher {
             cluster: config.cluster,
@@ -462,7 +463,6 @@ impl Components {
             reconciler,
             routes,
             readiness,
-            cut_off,
             key_rotator,
             watcher,
             prober,
@@ -531,6 +531,7 @@ impl Components {
                 keepalived,
                 shared.assignment.clone(),
                 self.readiness.verdict.subscribe(),
+                self.prober.gossip.clone(),
                 self.watcher.node_description.clone(),
             );
             group.spawn_until_stopped(floating_ips.run());
@@ -553,7 +554,6 @@ impl Components {
         };
         group.tasks.spawn_critical(health.run(group.stop.clone()));
         group.spawn_until_stopped(self.readiness.run(self.watcher.node_description.clone()));
-        group.spawn_until_stopped(self.cut_off.run());
         // Its tables cover the tasks of the whole cluster.
         let reconciler = self.reconciler.run(group.stop.clone());
         group.tasks.spawn_critical(own_thread::run(reconciler));

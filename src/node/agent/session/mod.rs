@@ -3,10 +3,9 @@
 //!
 //! If no manager is reachable, the agent keeps retrying and its containers keep running.
 
-mod dial_failures;
 mod reassembly;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,7 +30,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::dial_failures::DialFailures;
 use self::reassembly::Reassembly;
 use crate::handle::Agent;
 use crate::node::clock_check::{ClockCheck, SAMPLES_MIN};
@@ -77,10 +75,8 @@ pub struct SessionConfig {
 /// Why a session ended.
 enum SessionEnd {
     Redirected(Option<ManagerAddr>),
-    /// The manager did not answer.
+    /// The manager did not answer, or the handshake failed.
     Unreachable,
-    /// The handshake with the manager began, but failed.
-    HandshakeFailed,
     Lost,
     Removed,
     /// This node does not trust the manager's certificate.
@@ -95,7 +91,6 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
     let mut search = LeaderSearch::default();
     let mut reassembly = Reassembly::default();
     let mut warned: Option<Instant> = None;
-    let mut dial_failures = DialFailures::new(started);
     while !stop.is_cancelled() {
         let manager = search.begin(&config.managers.borrow(), started.elapsed());
         let end = match &manager {
@@ -110,14 +105,7 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
         {
             search.established(session);
         }
-        if config.agent.set_has_session(false) {
-            dial_failures = DialFailures::new(Instant::now());
-        } else if let Some(manager) = &manager {
-            dial_failures.record(manager.node, !matches!(end, SessionEnd::Unreachable));
-            let nodes = config.agent.assignment().map_or(0, |it| it.members.0.len());
-            let unreachable = dial_failures.unreachable_managers(nodes, Instant::now());
-            config.agent.set_unreachable_managers(unreachable);
-        }
+        config.agent.set_has_session(false);
         let mut wait = Duration::ZERO;
         let outcome = match end {
             // This host is a clone of another node. Notify the daemon, which stops everything that
@@ -127,7 +115,7 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
                 return;
             }
             SessionEnd::Redirected(leader) => Outcome::Redirected(leader),
-            SessionEnd::Unreachable | SessionEnd::HandshakeFailed => Outcome::Unreachable,
+            SessionEnd::Unreachable => Outcome::Unreachable,
             SessionEnd::Lost => Outcome::Lost,
             SessionEnd::Removed => {
                 tracing::error!(
@@ -239,10 +227,7 @@ async fn dial(
         }
         Err(error) => {
             tracing::debug!(manager = %node, %error, "cannot connect to a manager");
-            Err(match error {
-                DialError::Unreachable { .. } => SessionEnd::Unreachable,
-                _ => SessionEnd::HandshakeFailed,
-            })
+            Err(SessionEnd::Unreachable)
         }
     }
 }
@@ -343,7 +328,6 @@ fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
     config.assigned.send_replace(Some(shared));
     config.agent.assign(assignment);
     config.agent.set_has_session(true);
-    config.agent.set_unreachable_managers(BTreeSet::new());
     config.agent.record_attempt(RECEIVE_ACTIVITY, None);
     true
 }

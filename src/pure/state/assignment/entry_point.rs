@@ -19,6 +19,7 @@ pub struct AssignedEntryPoint {
     /// Only candidates get it.
     pub command: Option<AssignedCommand>,
     /// Whether every responding node reports that it is cut off, so that none is a better target.
+    /// Only nodes of 0.3.0 read it.
     #[serde(skip_serializing_if = "is_default")]
     pub are_all_cut_off: bool,
     /// Whether a third of the responding nodes are fully ready, so that they can take all requests.

@@ -39,7 +39,8 @@ pub struct Condition {
     pub failing_routes: Vec<FailingRoute>,
     #[serde(skip_serializing_if = "is_default")]
     pub floating_ips: FloatingIpReport,
-    /// Whether the node lacks so many backends that it leaves requests to other nodes.
+    /// Whether the node has a fault score above 0. In 0.3.0, whether it lacks so many backends that it
+    /// leaves requests to other nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub is_cut_off: bool,
     /// Whether the node is ready and lacks no service. Never set in a cluster without an entry point.

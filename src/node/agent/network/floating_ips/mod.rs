@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_keepalived::{
-    Claim, Instance, Keepalived, KeepalivedError, Presence, Priority, Witness, is_local,
+    Claim, Instance, Keepalived, KeepalivedError, Presence, Priority, RELOAD_AFTER, Witness,
+    is_local,
 };
 use swarmr_net::datapath::lacks_default_route;
+use swarmr_proxy::Readiness;
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::{AssignedEntryPoint, Assignment};
 use swarmr_state::objects::floating_ip::FloatingIpReport;
@@ -20,8 +22,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::command::{CommandRun, Trigger};
+use super::gossip_health::GossipHealth;
 use super::health::blocks_routes;
-use super::proxy::readiness::Verdict;
+use super::proxy::readiness::{Phase, Verdict};
 use crate::backoff::Backoff;
 
 /// Interval between checks of keepalived and of the addresses. The address of a killed keepalived
@@ -42,10 +45,13 @@ pub(crate) struct FloatingIps {
     keepalived: Keepalived,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     verdict: watch::Receiver<Verdict>,
+    gossip: watch::Receiver<Arc<GossipHealth>>,
     description: watch::Sender<NodeDescription>,
     /// What keepalived runs. `None` if that is unknown.
     applied: Option<Vec<Instance>>,
     applied_at: Instant,
+    /// No earlier than the start of the running keepalived.
+    started_at: Instant,
     retry_at: Instant,
     backoff: Backoff,
     error: Option<String>,
@@ -65,15 +71,18 @@ impl FloatingIps {
         keepalived: Keepalived,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
         verdict: watch::Receiver<Verdict>,
+        gossip: watch::Receiver<Arc<GossipHealth>>,
         description: watch::Sender<NodeDescription>,
     ) -> Self {
         Self {
             keepalived,
             assignment,
             verdict,
+            gossip,
             description,
             applied: None,
             applied_at: Instant::now(),
+            started_at: Instant::now(),
             retry_at: Instant::now(),
             backoff: Backoff::new(RETRY.0, RETRY.1),
             error: None,
@@ -112,14 +121,13 @@ impl FloatingIps {
         let is_installed = Keepalived::is_installed();
         let mut instances = instances(node, assigned);
         instances.retain(|_| is_installed);
-        let priority = match *self.verdict.borrow_and_update() {
-            Verdict::Ready => Priority::Ready,
-            Verdict::Degraded => Priority::Degraded,
-            Verdict::ShuttingDown => Priority::ShuttingDown,
-            Verdict::Starting | Verdict::Unbound | Verdict::CutOff | Verdict::Outdated => {
-                Priority::NotReady
-            }
-        };
+        let is_candidate = !instances.is_empty();
+        let verdict = *self.verdict.borrow_and_update();
+        if verdict.score.is_stranded {
+            let gossip = self.gossip.borrow().clone();
+            instances.retain(|it| !has_lost_candidate(assigned, it.address, &gossip));
+        }
+        let priority = priority(verdict);
         let claim = Claim {
             priority,
             missing_default_routes: missing_default_routes(&instances),
@@ -150,10 +158,10 @@ impl FloatingIps {
             error,
             release_mark: self.release_mark,
         });
-        Some(if instances.is_empty() {
-            STANDBY_INTERVAL
-        } else {
+        Some(if is_candidate {
             CHECK_INTERVAL
+        } else {
+            STANDBY_INTERVAL
         })
     }
 
@@ -195,7 +203,15 @@ impl FloatingIps {
                 self.backoff.reset();
             }
         } else if Instant::now() >= self.retry_at {
-            match self.keepalived.apply(instances).await {
+            let was_running = self.keepalived.is_running();
+            if was_running && !instances.is_empty() && self.started_at.elapsed() < RELOAD_AFTER {
+                return;
+            }
+            let result = self.keepalived.apply(instances).await;
+            if !was_running {
+                self.started_at = Instant::now();
+            }
+            match result {
                 Ok(()) => {
                     self.applied = Some(instances.to_vec());
                     self.applied_at = Instant::now();
@@ -257,6 +273,30 @@ impl FloatingIps {
             std::mem::replace(known, report) != *known
         });
     }
+}
+
+/// Candidates of 0.3.0 share the scale, which leaves room for three classes of scores.
+const fn priority(verdict: Verdict) -> Priority {
+    match (verdict.phase, verdict.score.points) {
+        (Phase::ShuttingDown, _) => Priority::ShuttingDown,
+        (Phase::Starting | Phase::Unbound, _) | (_, Readiness::WORST_SCORE) => Priority::NotReady,
+        (Phase::Serving, _) if verdict.score.is_cut_off => Priority::NotReady,
+        (Phase::Serving, 0) => Priority::Ready,
+        (Phase::Serving, _) => Priority::Degraded,
+    }
+}
+
+/// Returns whether the host of another candidate is out of reach. A low priority does not make this
+/// node yield to that one, because they do not receive each other's advertisements.
+fn has_lost_candidate(
+    assigned: &AssignedEntryPoint,
+    address: IpAddr,
+    gossip: &GossipHealth,
+) -> bool {
+    let floating = assigned.floating_ips.iter();
+    let floating = floating.filter(|it| it.address == address);
+    let mut candidates = floating.flat_map(|it| &it.candidates);
+    candidates.any(|it| gossip.nodes.contains_key(&it.node))
 }
 
 /// Counts the families in which this node could not answer a client beyond its subnet.

@@ -39,7 +39,7 @@ impl Configurator {
     ) -> u64 {
         let mut latest = self.latest.lock();
         if let Some(mut readiness) = readiness {
-            readiness.unready_reason = latest.verdict.unready_reason().map(str::to_owned);
+            fill_in(&mut readiness, latest.verdict);
             config.get_or_insert_default().readiness = Some(readiness);
         }
         let config = config.map(Arc::new);
@@ -52,9 +52,15 @@ impl Configurator {
         latest.verdict = verdict;
         if let Some(config) = &mut latest.config {
             if let Some(readiness) = &mut Arc::make_mut(config).readiness {
-                readiness.unready_reason = verdict.unready_reason().map(str::to_owned);
+                fill_in(readiness, verdict);
             }
             self.driver.configure(Some(config.clone()));
         }
     }
+}
+
+fn fill_in(readiness: &mut Readiness, verdict: Verdict) {
+    readiness.unready_reason = verdict.unready_reason().map(str::to_owned);
+    readiness.score = verdict.score.points;
+    readiness.presumes_better_nodes = verdict.presumes_better_nodes;
 }

@@ -4,11 +4,11 @@
 
 mod config;
 mod configurator;
-pub(crate) mod cut_off;
 mod draining;
 mod driver;
 mod external_names;
 pub(crate) mod readiness;
+pub(crate) mod score;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -34,7 +34,7 @@ use super::resolver::DNS_PORT;
 
 pub use self::driver::ProxyDriver;
 
-/// Number of other nodes whose readiness the proxy asks for before it withdraws by itself.
+/// Number of other nodes whose scores the proxy compares with its own.
 const ASKED_NODES_MAX: usize = 8;
 
 /// The newest assignment that was passed to the proxy.
@@ -53,7 +53,7 @@ pub(crate) struct Submitter {
     configurator: Option<Arc<Configurator>>,
     submitted: watch::Sender<Submitted>,
     /// `None` while the cluster has no use for this node's readiness.
-    findings: watch::Sender<Option<Findings>>,
+    findings: watch::Sender<Option<Arc<Findings>>>,
     /// The assignment must be submitted again when these change.
     pub(super) external_names: ExternalNames,
 }
@@ -135,7 +135,7 @@ impl Submitter {
         }
         publish(
             &self.findings,
-            Findings::of(assignment, exclusions, in_force, broken),
+            Findings::of(assignment, exclusions, in_force, broken).map(Arc::new),
         );
         publish(&self.submitted, next);
     }
@@ -178,9 +178,9 @@ fn readiness_settings(
     let endpoints = others.filter_map(|it| Some(SocketAddr::new(it.addr?.ip(), port)));
     Readiness {
         port,
-        unready_reason: None,
         resolver: network.map(|it| (it.gateway, DNS_PORT).into()),
         other_nodes: endpoints.take(ASKED_NODES_MAX).collect(),
+        ..Readiness::default()
     }
 }
 
