@@ -87,7 +87,7 @@ fn steps() -> Vec<OperationStep> {
     };
     vec![
         OperationStep::Begin,
-        OperationStep::Progress("restoring".to_owned()),
+        OperationStep::Progress { done: 1, total: 2 },
         OperationStep::Warn("a warning".to_owned()),
         OperationStep::Prepared,
         OperationStep::Retry,

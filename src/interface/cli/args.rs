@@ -26,7 +26,8 @@ use crate::commands::load::TopArgs;
 use crate::commands::namespace::NamespaceCommand;
 use crate::commands::network::NetworkCommand;
 use crate::commands::node::NodeCommand;
-use crate::commands::operation::OperationArgs;
+use crate::commands::op::OpArgs;
+use crate::commands::operation::OperationCommand;
 use crate::commands::project::ENVIRONMENT_VARIABLE;
 use crate::commands::ps::PsArgs;
 use crate::commands::registry::RegistryCommand;
@@ -128,7 +129,12 @@ pub(crate) enum Command {
     /// Show the audit log, or verify its integrity
     Audit(AuditArgs),
     /// Find out whether a change was applied, after a command exited with code 7
-    Op(OperationArgs),
+    Op(OpArgs),
+    /// List, follow and cancel the restores, moves and failovers of volumes
+    Operation {
+        #[command(subcommand)]
+        command: OperationCommand,
+    },
     /// Show information about this node
     Info(InfoArgs),
     /// Show the client and daemon versions
@@ -273,6 +279,7 @@ impl Command {
             | Self::Service { .. }
             | Self::Selector { .. }
             | Self::Volume { .. }
+            | Self::Operation { .. }
             | Self::Config { .. }
             | Self::Secret { .. } => true,
             Self::Top(args) => !args.nodes,

@@ -30,6 +30,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "config",
             "network",
             "volume",
+            "operation",
             "image",
             "registry",
         ],

@@ -30,8 +30,8 @@ use swarmr_client::api;
 
 use self::commands::{
     audit, backup, build, client, cluster, events, file, image, import, load, namespace, network,
-    node, operation, ps, registry, route, selector, service, stack, status, system, ui, uninstall,
-    upgrade, user, volume, webhook,
+    node, op, operation, ps, registry, route, selector, service, stack, status, system, ui,
+    uninstall, upgrade, user, volume, webhook,
 };
 use self::connect::{endpoint, options};
 use self::host::check;
@@ -278,7 +278,8 @@ async fn dispatch(
         Command::Uninstall(args) => uninstall::run(context, global, args).await,
         Command::Events(args) => events::run(context, args).await,
         Command::Audit(args) => audit::run(context, args).await,
-        Command::Op(args) => operation::run(context, &args).await,
+        Command::Op(args) => op::run(context, &args).await,
+        Command::Operation { command } => operation::run(context, command).await,
         Command::Info(args) => system::info(context, args).await,
         Command::Version(args) => system::version(context, args).await,
         Command::Node { command } => node::run(context, global, command).await,

@@ -18,6 +18,7 @@ use swarmr_api_types::import::ProjectOnNode;
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::network::Pruned;
+use swarmr_api_types::operation::Operation as VolumeOperation;
 use swarmr_api_types::page::PageLinks;
 use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::protection::{FailoverPlan, Requested};
@@ -175,6 +176,12 @@ endpoints! {
         request_backup(name): POST "/swarmr/v1/volumes/{name}/backups" => Requested;
         restore_backup(name): POST "/swarmr/v1/volumes/{name}/restore-backup" => ();
         action(name, volume_action): POST "/swarmr/v1/volumes/{name}/{volume_action}" => ();
+    }
+    operations {
+        list(): GET "/swarmr/v1/volume-operations" => Vec<VolumeOperation>;
+        create(): POST "/swarmr/v1/volume-operations" => Option<VolumeOperation>;
+        inspect(id): GET "/swarmr/v1/volume-operations/{id}" => VolumeOperation;
+        cancel(id): POST "/swarmr/v1/volume-operations/{id}/cancel" => ();
     }
     backups {
         download(): POST "/swarmr/v1/backup" => ();

@@ -17,6 +17,7 @@ mod exchange;
 mod json;
 mod managers;
 mod one_off;
+mod operations;
 mod protection;
 mod releases;
 mod request;

@@ -24,6 +24,7 @@ pub mod files;
 pub mod metrics;
 pub mod node_metrics;
 pub mod one_off;
+pub mod operations;
 pub mod references;
 pub mod releases;
 pub mod request;

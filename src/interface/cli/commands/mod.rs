@@ -16,6 +16,7 @@ pub(crate) mod namespace;
 pub(crate) mod network;
 pub(crate) mod node;
 mod objects;
+pub(crate) mod op;
 pub(crate) mod operation;
 mod pipe;
 pub(crate) mod project;

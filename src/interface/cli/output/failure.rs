@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use hyper::StatusCode;
 use swarmr_api_types::ErrorCode;
+use swarmr_api_types::release::ReleaseFailureKind;
 use swarmr_client::ClientError;
 use swarmr_client::deploy::DeployError;
 use swarmr_spec::parse::ParseError;
@@ -74,6 +75,18 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit.code())
+    }
+}
+
+impl From<ReleaseFailureKind> for Exit {
+    fn from(kind: ReleaseFailureKind) -> Self {
+        match kind {
+            ReleaseFailureKind::Update => Self::RolledBack,
+            ReleaseFailureKind::Task => Self::JobFailed,
+            ReleaseFailureKind::CrashLoop => Self::Error,
+            ReleaseFailureKind::Unschedulable => Self::Unschedulable,
+            ReleaseFailureKind::Deadline => Self::TimedOut,
+        }
     }
 }
 

@@ -23,6 +23,14 @@ pub(crate) struct WaitFlags {
 }
 
 impl WaitFlags {
+    pub(crate) const fn new(detach: bool, quiet: bool, wait_timeout: Option<Nanos>) -> Self {
+        Self {
+            detach,
+            quiet,
+            wait_timeout,
+        }
+    }
+
     pub(crate) const fn progress(&self) -> ProgressFlags {
         ProgressFlags {
             detach: Some(self.detach),
@@ -101,7 +109,9 @@ impl Wait {
                 }
                 Err(failure) => {
                     let activity = capitalised(self.activity);
-                    return Err(failure.next(format!("{activity} continues in the background.")));
+                    let hint = &self.hint;
+                    let next = format!("{activity} continues in the background. {hint}");
+                    return Err(failure.next(next));
                 }
             };
             renderer.paint(&lines);

@@ -14,7 +14,7 @@ pub mod shared_backup;
 mod siblings;
 pub mod stored_snapshots;
 pub mod transfer;
-mod users;
+pub(crate) mod users;
 mod warnings;
 
 use std::time::Duration;

@@ -11,7 +11,7 @@ use crate::request::RequestError;
 
 /// Returns whether a volume's services are stopped, but some of their tasks have not ended yet.
 /// `service stop` does not wait for them, so a restore does.
-pub(super) fn is_stopping(state: &State, name: &str) -> bool {
+pub(crate) fn is_stopping(state: &State, name: &str) -> bool {
     let is_stopped = |service: &Service| service.stopped && service.suspended_by.is_none();
     let tasks = Vec::from_iter(state.volume_tasks(name).filter(|(it, _)| !it.has_ended()));
     let users = state.volume_users(name);
@@ -32,7 +32,7 @@ pub(super) fn stays_finished_after_restore(state: &State, service: &Service) -> 
 
 /// Returns the services that are not stopped, and that have a task on `node`'s copy of the volume or whose
 /// next task would use that copy.
-pub(super) fn services_to_stop<'a>(
+pub(crate) fn services_to_stop<'a>(
     state: &'a State,
     name: &str,
     node: NodeId,
@@ -73,7 +73,7 @@ pub(super) fn services_to_stop<'a>(
 }
 
 /// Returns the pods that use `node`'s copy of the volume.
-pub(super) fn pods_to_delete(
+pub(crate) fn pods_to_delete(
     state: &State,
     name: &str,
     node: NodeId,

@@ -104,9 +104,13 @@ impl ManagerStream {
             .take(10)
             .collect();
         self.send(&ArchiveMessage::Ready { running }).await?;
-        match self.receive().await? {
-            ArchiveMessage::Proceed => Ok(()),
-            _ => Err(out_of_order()),
+        loop {
+            match self.receive().await? {
+                ArchiveMessage::Proceed => return Ok(()),
+                // The manager still waits for other volumes, or for a job.
+                ArchiveMessage::Progress { .. } => {}
+                _ => return Err(out_of_order()),
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use super::convergence::{Convergence, Phase, blocking_service, held_service};
+use crate::objects::task::TaskState;
 use crate::objects::volume::{
     Member, MemberRole, MemberStage, Members, OperationPhase, OperationSpec, VolumeOperation, Work,
 };
@@ -226,7 +227,8 @@ impl State {
     pub fn job_ahead<'a>(&'a self, operation: &'a VolumeOperation) -> Option<&'a Service> {
         let users = self.tasks_using(&operation.spec.work);
         let mut users = users
-            .filter(|task| self.is_on_live_node(task))
+            // The node holds a task without a container back until the work is done.
+            .filter(|task| self.is_on_live_node(task) && task.status.state >= TaskState::Ready)
             .filter_map(|task| self.service(task.service));
         let stacks = operation.spec.stacks.iter();
         let mut services = stacks.flat_map(|it| self.stack_services(it));
@@ -270,7 +272,7 @@ impl State {
                 let job = self.job_ahead(operation);
                 job.map(|it| format!("waiting for job {} to finish", it.name()))
             }
-            OperationPhase::Preparing | OperationPhase::Working => Some(operation.progress.clone()),
+            OperationPhase::Preparing | OperationPhase::Working => None,
             OperationPhase::Stopping => Some("stopping the services".to_owned()),
             OperationPhase::Starting => {
                 blocking_service(&self.member_convergence(operation, now)).map(Convergence::message)

@@ -14,7 +14,7 @@ const LOG_LINES: &str = "20";
 const LOG_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Returns the last lines, indented. `None` if there are none, or they cannot be read.
-pub(super) async fn log_tail(context: &Context, task: TaskId) -> Option<SafeText> {
+pub(crate) async fn log_tail(context: &Context, task: TaskId) -> Option<SafeText> {
     tokio::time::timeout(LOG_DEADLINE, read(context, &task.to_string()))
         .await
         .ok()?

@@ -326,13 +326,7 @@ impl ReleaseCommand<'_> {
         let Some(ReleaseFailure { kind, service, .. }) = &release.failure else {
             return failure;
         };
-        failure.exit = match kind {
-            ReleaseFailureKind::Update => Exit::RolledBack,
-            ReleaseFailureKind::Task => Exit::JobFailed,
-            ReleaseFailureKind::CrashLoop => Exit::Error,
-            ReleaseFailureKind::Unschedulable => Exit::Unschedulable,
-            ReleaseFailureKind::Deadline => Exit::TimedOut,
-        };
+        failure.exit = Exit::from(*kind);
         let stack = self.stack;
         let diagnosis = match kind {
             // The rollback removes a service that the release has created.

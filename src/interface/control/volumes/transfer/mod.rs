@@ -6,6 +6,7 @@
 
 mod restore;
 mod services;
+mod stream;
 mod top_folder;
 
 use std::fmt;
@@ -18,6 +19,7 @@ use swarmr_state::objects::volume::{Binding, VolumeAction};
 use swarmr_state::{Feature, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 
+pub use self::stream::NodeStream;
 pub use self::top_folder::strip_message;
 use super::change;
 use super::locate::{backup_node, restore_node};

@@ -179,7 +179,7 @@ impl State {
             members,
             move_id: None,
             replaced: BTreeSet::new(),
-            progress: String::new(),
+            transferred: (0, 0),
             warnings: Vec::new(),
             error: None,
             failure: None,
@@ -268,8 +268,8 @@ impl State {
         };
         let mut operation = VolumeOperation::clone(&stored);
         match (stored.phase, step) {
-            (_, OperationStep::Progress(text)) => {
-                operation.progress = text;
+            (_, OperationStep::Progress { done, total }) => {
+                operation.transferred = (done, total);
                 // No plan and no assignment depends on it.
                 return drop(self.operations.insert(id, Arc::new(operation)));
             }
@@ -338,7 +338,7 @@ impl State {
         members: Members,
     ) {
         operation.phase = OperationPhase::Stopping;
-        operation.progress.clear();
+        operation.transferred = (0, 0);
         // Those of an earlier attempt ran before the operation, whatever has become of them since.
         for (id, member) in members.services {
             operation.members.services.entry(id).or_insert(member);
@@ -372,7 +372,7 @@ impl State {
         operation.error = join(operation.error.take(), error);
         operation.phase = OperationPhase::Starting;
         operation.since = at;
-        operation.progress.clear();
+        operation.transferred = (0, 0);
         let release = operation.release.take().filter(|_| succeeded);
         let mut repeated = BTreeSet::new();
         if let Some(restore) = operation.spec.work.restore()

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
 
+use super::VolumeAction;
 use crate::State;
 use crate::command::ReleaseCommit;
 use crate::objects::release_progress::ReleaseFailure;
@@ -45,8 +46,8 @@ pub struct VolumeOperation {
     pub move_id: Option<u64>,
     /// The volumes that have their new content.
     pub replaced: BTreeSet<String>,
-    /// What the worker last reported.
-    pub progress: String,
+    /// The bytes that the worker has staged, and their total, which is 0 if it is not known.
+    pub transferred: (u64, u64),
     pub warnings: Vec<String>,
     /// Why it has failed. It may still be starting its members.
     pub error: Option<String>,
@@ -105,6 +106,8 @@ pub struct Restore {
     /// The jobs that must complete before any member starts, except those that they depend on. If one
     /// does not, these members stay stopped.
     pub first: BTreeSet<ServiceId>,
+    /// What the user must know about the data and the jobs that were chosen.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -229,7 +232,10 @@ pub enum OperationStep {
     /// Ends `Waiting`.
     Begin,
     /// From the worker.
-    Progress(String),
+    Progress {
+        done: u64,
+        total: u64,
+    },
     /// From the worker.
     Warn(String),
     /// From the worker: all data is staged.
@@ -306,6 +312,34 @@ impl Work {
             Self::Restore(_) => "restore",
             Self::Move { .. } => "move",
             Self::Failover { .. } => "failover",
+        }
+    }
+}
+
+impl VolumeRestore {
+    /// Returns the action whose checks it must pass.
+    pub const fn action(&self) -> VolumeAction {
+        match self.source {
+            RestoreSource::Deleted { .. } => VolumeAction::Undelete { node: self.node },
+            _ => VolumeAction::Restore { node: self.node },
+        }
+    }
+}
+
+impl RestoreSource {
+    /// Empty for an upload.
+    pub fn id(&self) -> &str {
+        match self {
+            Self::Upload => "",
+            Self::Backup { id, .. } | Self::Snapshot { id, .. } | Self::Deleted { id } => id,
+        }
+    }
+
+    /// Returns when the data was saved, if that is known.
+    pub const fn time(&self) -> Option<Timestamp> {
+        match self {
+            Self::Backup { time, .. } | Self::Snapshot { time, .. } => Some(*time),
+            Self::Upload | Self::Deleted { .. } => None,
         }
     }
 }
