@@ -423,6 +423,47 @@ mod tests {
     }
 
     #[test]
+    fn a_part_is_the_replaced_content_wherever_an_exchange_was_interrupted() {
+        let root = tempfile::tempdir().unwrap();
+        let volumes = root.path().join("volumes");
+        let data = volumes.join("rows/_data");
+        fs::create_dir_all(&data).unwrap();
+        let interim: Manifest = serde_json::from_str(STORED).unwrap();
+        let manifest = Manifest {
+            snapshot: Some("undo".to_owned()),
+            ..interim.clone()
+        };
+        let mut trash = Trash::open(volumes.clone()).unwrap();
+        let mut entry = trash.add(interim, |data| fs::create_dir(data)).unwrap();
+        let inode = fs::metadata(&data).unwrap().ino();
+        entry.manifest.successor = Some(Box::new(Successor { inode, manifest }));
+        entry.write_manifest().unwrap();
+        let has_part = || {
+            Trash::open(volumes.clone())
+                .unwrap()
+                .part("undo", "rows")
+                .is_some()
+        };
+        assert!(!has_part());
+        rustix::fs::renameat_with(CWD, entry.data(), CWD, &data, RenameFlags::EXCHANGE).unwrap();
+        assert!(has_part());
+    }
+
+    #[test]
+    fn an_entry_stays_until_it_is_neither_a_deleted_volume_nor_a_part() {
+        let root = tempfile::tempdir().unwrap();
+        let mut trash = Trash::open(root.path().join("volumes")).unwrap();
+        let mut manifest: Manifest = serde_json::from_str(STORED).unwrap();
+        manifest.snapshot = Some("undo".to_owned());
+        let entry = trash.add(manifest, |data| fs::create_dir(data)).unwrap();
+        trash.expire(&entry).unwrap();
+        assert!(trash.find("kept").is_none());
+        let part = trash.part("undo", "rows").cloned().unwrap();
+        trash.release_part(&part).unwrap();
+        assert!(trash.entries().is_empty());
+    }
+
+    #[test]
     fn only_unfinished_entries_are_garbage() {
         let root = tempfile::tempdir().unwrap();
         let location = root.path().join(DIRECTORY);

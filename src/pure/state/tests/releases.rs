@@ -10,8 +10,10 @@ use swarmr_spec::{Nanos, NetworkSpec};
 use super::*;
 use crate::Rejected;
 use crate::command::ServiceChange;
+use crate::objects::protection::ProtectionChange;
 use crate::objects::release::ReleaseStatus::{Deploying, Failed, Succeeded, Superseded};
 use crate::objects::release::{ReleaseChange, ReleaseOrigin, ReleaseStatus};
+use crate::objects::stack_snapshot::{SnapshotCause, StackSnapshot};
 use crate::objects::task::TaskState;
 
 const STACK: &str = "team_shop";
@@ -215,4 +217,60 @@ fn release_needs_a_service() {
     let reply = Log::started().apply(create_release(0));
     let problem = "stack team_shop has no services".to_owned();
     assert_eq!(reply, Reply::Rejected(Rejected::Conflict { problem }));
+}
+
+fn record_snapshot(id: u64, release: Option<u64>) -> Op {
+    let snapshot = StackSnapshot {
+        id: id.to_string(),
+        stack: STACK.to_owned(),
+        taken_at: Timestamp(1),
+        cause: SnapshotCause::BeforeRelease,
+        release,
+        volumes: [("team_shop_rows".to_owned(), node(1))].into(),
+    };
+    Op::ChangeProtection(Box::new(ProtectionChange::RecordSnapshot(snapshot)))
+}
+
+#[test]
+fn a_release_stays_as_long_as_a_snapshot_names_it() {
+    let mut log = Log::released();
+    log.release_web("2");
+    log.apply(record_snapshot(0, Some(2)));
+    for number in 3..20 {
+        log.release_web(&number.to_string());
+    }
+    let has_second = |log: &Log| log.state.stack_history(STACK).unwrap().release(2).is_some();
+    assert!(has_second(&log));
+    for id in [1, 2, 3, 4, 5, 5] {
+        log.apply(record_snapshot(id, None));
+    }
+    let kept = log.state.stack_snapshots(STACK).iter();
+    assert_eq!(
+        Vec::from_iter(kept.map(|it| it.id.as_str())),
+        ["1", "2", "3", "4", "5"]
+    );
+    log.release_web("20");
+    assert!(!has_second(&log));
+}
+
+#[test]
+fn the_snapshots_of_a_removed_stack_lose_their_release_and_begin_to_expire() {
+    let mut log = Log::released();
+    log.apply(record_snapshot(0, Some(1)));
+    let removed_at = |log: &Log| log.state.assigned_snapshots()[&node(1)][0].removed_at;
+    assert_eq!(removed_at(&log), None);
+    log.apply(Op::RemoveService { id: service(1) });
+    assert_eq!(log.state.stack_snapshots(STACK)[0].release, None);
+    assert!(removed_at(&log).is_some());
+    log.create(2, web("1"));
+    assert_eq!(removed_at(&log), None);
+}
+
+#[test]
+fn a_new_namespace_has_no_claim_to_earlier_snapshots() {
+    let mut log = Log::started();
+    log.apply(record_snapshot(0, None));
+    assert_eq!(log.state.stack_snapshots(STACK).len(), 1);
+    log.apply(create_namespace("team"));
+    assert!(log.state.stack_snapshots(STACK).is_empty());
 }
