@@ -214,12 +214,12 @@ async fn a_pause_ends_at_its_deadline_or_with_its_manager_and_nothing_is_kept() 
     drop(abandoned);
     wait_until_resumed(&node, &id).await;
 
-    let mut late = begin_capture(&node, &["data"], Nanos::from_secs(1)).await;
+    let mut late = begin_capture(&node, &["data"], Nanos::from_secs(2)).await;
     late.step().await;
     late.step().await;
     wait_until_resumed(&node, &id).await;
     let reply = format!("{:?}", late.proceed().await);
-    assert!(reply.contains("a pause of more than 1s"), "{reply}");
+    assert!(reply.contains("a pause of more than 2s"), "{reply}");
     assert_eq!(part(&node, "first", "data").await, None);
     node.volumes.discard_unfinished_captures().await;
     assert!(!root.with_file_name("snapshot-stack").exists());
