@@ -255,6 +255,7 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         depends_on: _,
         kind: _,
         on_rollback: _,
+        on_copy: _,
         // Init containers need no check of their own, because they have no more privileges than
         // their task.
         init_containers: _,

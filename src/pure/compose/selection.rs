@@ -43,14 +43,25 @@ impl Stack {
                 }
             }
         }
-        let all = std::mem::take(&mut self.services).into_iter();
-        let (services, unselected) = all.partition(|spec| selected.contains(&spec.name));
-        self.services = services;
-        self.unselected = unselected;
-        let names = self.unselected.iter().map(|spec| spec.name.clone());
-        self.disabled_services.extend(names);
-        self.remove_objects_of_unselected();
+        self.keep_services(|spec| selected.contains(&spec.name));
         Ok(())
+    }
+
+    /// Leaves out the jobs that prepare a copy of data, so that nothing is built or created for them.
+    pub fn omit_copy_jobs(&mut self) {
+        if self.services.iter().any(ServiceSpec::runs_on_copy) {
+            self.keep_services(|spec| !spec.runs_on_copy());
+        }
+    }
+
+    fn keep_services(&mut self, is_kept: impl FnMut(&ServiceSpec) -> bool) {
+        let all = std::mem::take(&mut self.services).into_iter();
+        let (services, unselected): (Vec<_>, Vec<_>) = all.partition(is_kept);
+        self.services = services;
+        let names = unselected.iter().map(|spec| spec.name.clone());
+        self.disabled_services.extend(names);
+        self.unselected.extend(unselected);
+        self.remove_objects_of_unselected();
     }
 
     /// Finds the service that has this name in the files, or in whose tasks that is a container.

@@ -21,7 +21,9 @@ pub struct Migrations {
 /// `saved_at` is the time of the data, or `None` if it may be of any age.
 pub fn migrations(state: &State, stack: &str, saved_at: Option<Timestamp>) -> Migrations {
     let mut chosen = Migrations::default();
-    let services = state.stack_services(stack);
+    let services = state
+        .stack_services(stack)
+        .filter(|it| !it.spec.runs_on_copy());
     for job in services.filter(|it| state.is_job(it) && !it.spec.is_one_off()) {
         let name = job.name();
         let command = repeat_command(job);
@@ -105,7 +107,12 @@ fn will_be_used(state: &State, restore: &VolumeRestore) -> bool {
         || state.volume_node(name).is_none_or(|it| it == restore.node)
 }
 
-fn newer_secrets(state: &State, users: &[&Service], saved_at: Option<Timestamp>) -> Vec<String> {
+/// Returns a warning for each secret of `users` that has changed since the data was saved.
+pub fn newer_secrets(
+    state: &State,
+    users: &[&Service],
+    saved_at: Option<Timestamp>,
+) -> Vec<String> {
     let used = BTreeSet::from_iter(users.iter().flat_map(|it| files_of(&it.spec)));
     let newer = state.secrets().filter(|secret| {
         saved_at.is_some_and(|at| at < secret.meta.updated_at) && used.contains(&secret.spec.name)

@@ -6,5 +6,7 @@
 mod migrations;
 mod request;
 
-pub use self::migrations::{Migrations, migrations};
-pub use self::request::{OperationRequest, begin, describe, not_found, wait, wait_for_phase};
+pub use self::migrations::{Migrations, migrations, newer_secrets};
+pub use self::request::{
+    OperationRequest, begin, check, describe, not_found, wait, wait_for_phase,
+};

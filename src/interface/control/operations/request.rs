@@ -64,12 +64,9 @@ pub(super) async fn propose(
     }
     let state = api.read_unrestricted().await?;
     let op = request_op(api, &state, &request, manager);
-    api.authorize(&op)?;
-    if let Some(id) = repeated(&state, &request) {
+    if let Some(id) = check(api, &state, &request)? {
         return Ok(Some(id));
     }
-    api.try_out(&state, &op)?;
-    check_users(&state, &request.work).map_err(|it| RequestError::Conflict(api.conceal(&it)))?;
     let proposed = async {
         if let Work::Restore(restore) = &request.work {
             check_restore(api, &state, restore, request.stop).await?;
@@ -84,6 +81,23 @@ pub(super) async fn propose(
             .map(Some)
             .ok_or(error),
     }
+}
+
+/// Makes the refusals that the unrestricted `state` shows, and returns the ID of the same operation if that
+/// is in progress.
+pub fn check(
+    api: &RequestContext,
+    state: &State,
+    request: &OperationRequest,
+) -> Result<Option<u64>, RequestError> {
+    let op = request_op(api, state, request, None);
+    api.authorize(&op)?;
+    if let Some(id) = repeated(state, request) {
+        return Ok(Some(id));
+    }
+    api.try_out(state, &op)?;
+    check_users(state, &request.work).map_err(|it| RequestError::Conflict(api.conceal(&it)))?;
+    Ok(None)
 }
 
 fn request_op(

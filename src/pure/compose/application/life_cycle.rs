@@ -29,6 +29,9 @@ impl Application {
             let node = &mut service.node;
             if awaited.contains(&service.key)
                 || kind(node) == Some("job")
+                || node
+                    .get("x-swarmr")
+                    .is_some_and(|it| is_true(it, "on_copy"))
                 || mode(node).ends_with("-job")
                 || owner(node).is_some()
             {

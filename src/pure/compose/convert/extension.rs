@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value as Json};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::device::DeviceRequest;
-use swarmr_spec::extension::Extension;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
+use swarmr_spec::extension::{Extension, ServiceKind};
 use swarmr_spec::parse::{self, ParseError};
 
 use super::host::host_config;
@@ -31,6 +31,9 @@ pub(super) fn extension(
             parse_extension(scope, service, node)
         });
     extension.depends_on = dependencies(scope, service);
+    if extension.on_copy {
+        extension.kind.get_or_insert(ServiceKind::Job);
+    }
     let mut cdi_names = Vec::new();
     for mut device in service.maps("devices") {
         let part = |device: &mut Fields<'_>, key| device.text(key).unwrap_or_default();
@@ -185,6 +188,20 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
     all
 }
 
+/// Returns the problem with a dependency on a job that most deployments leave out, if there is one.
+pub(super) fn dependency_on_copy_job(services: &[ServiceSpec]) -> Option<String> {
+    let mut jobs = services.iter().filter(|it| it.runs_on_copy());
+    jobs.find_map(|job| {
+        let mut others = services.iter().filter(|it| !it.runs_on_copy());
+        let other = others.find(|it| it.depends_on().iter().any(|it| it.service == job.name))?;
+        Some(format!(
+            "{} depends on {}, which only a copy of data runs (x-swarmr.on_copy); remove the dependency, \
+             because a copy runs that job first anyway",
+            other.name, job.name
+        ))
+    })
+}
+
 /// Returns the names of the services in a dependency cycle, if there is one.
 pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Option<Vec<String>> {
     let graph: BTreeMap<&str, Vec<&str>> = services
@@ -239,7 +256,9 @@ const DURATIONS: [&str; 8] = [
 const TEXTS: [&str; 6] = ["labels", "steps", "args", "command", "env", "user"];
 /// Keys whose values are numbers or booleans even in quotes, which `stack config` puts around a
 /// negative number and users put around a variable.
-const TYPED: [&str; 5] = ["fs_group", "in_place", "preempt", "priority", "recreate"];
+const TYPED: [&str; 6] = [
+    "fs_group", "in_place", "on_copy", "preempt", "priority", "recreate",
+];
 
 /// Parses `x-swarmr`: the API's `Swarmr` object with snake_case keys.
 fn parse_extension(scope: &Scope<'_>, service: &Fields<'_>, mut node: Node) -> Extension {

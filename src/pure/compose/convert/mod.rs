@@ -288,6 +288,9 @@ pub(crate) fn convert(
         findings.error(&place, "services", message);
     }
     pre_start::lower(&scope, &mut services, steps);
+    if let Some(message) = extension::dependency_on_copy_job(&services) {
+        findings.error(&place, "services", message);
+    }
     let mut selector_services = Vec::new();
     let mut network_policies = Vec::new();
     // Only read if present, so that the key is not listed among the expected ones of a Compose file.

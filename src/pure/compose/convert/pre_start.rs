@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::extension::{
-    ContainerOptions, ContainerRole, Extension, HostConfig, TaskContainer,
+    ContainerOptions, ContainerRole, Extension, HostConfig, ServiceKind, TaskContainer,
 };
 use swarmr_spec::host_directory::{DIRECTORY_LABEL, SHARED_LABEL};
 use swarmr_spec::policy::RestartCondition;
@@ -86,7 +86,12 @@ pub(super) fn lower(
                     .push(container);
                 step.check(scope, spec);
             } else {
-                let job = step.job(scope, spec, previous.take());
+                let mut job = step.job(scope, spec, previous.take());
+                if spec.runs_on_copy() {
+                    let extension = job.swarmr.get_or_insert_default();
+                    extension.on_copy = true;
+                    extension.kind = Some(ServiceKind::Job);
+                }
                 step.check(scope, &job);
                 previous = Some(Dependency {
                     service: job.name.clone(),

@@ -225,28 +225,51 @@ impl<'a> Planner<'a> {
                     && unmet_dependency(self.state, dependency, false).is_none()))
     }
 
+    /// Returns whether the restore's first jobs let a service start. What they depend on cannot wait for
+    /// all of them, but a migration among that waits for those that depend on none: one may set its password.
     fn have_first_jobs_run(&self, service: &Service) -> bool {
         let restore = self.operation.spec.work.restore();
-        let first = restore.filter(|_| !self.operation.replaced.is_empty());
-        let first = first.into_iter().flat_map(|it| &it.first);
-        let jobs: Vec<&Service> = first
-            .filter_map(|id| Some(&**self.state.service(*id)?))
-            .collect();
-        let is_needed = jobs.iter().any(|job| {
-            let mut dependencies = self.state.transitive_dependencies(job).into_iter();
-            job.id == service.id || dependencies.any(|(_, it)| it.id == service.id)
-        });
-        is_needed
-            || jobs.iter().all(|job| {
-                let completion = Dependency {
-                    service: job.name().to_owned(),
-                    condition: Condition::Completed,
-                    on_update: true,
-                    optional: false,
-                    restart: false,
-                };
-                self.is_met(&completion, job)
+        let Some(restore) = restore.filter(|_| !self.operation.replaced.is_empty()) else {
+            return true;
+        };
+        let first = &restore.first;
+        let depends_on = |job: &ServiceId, accepts: &dyn Fn(&Service) -> bool| {
+            self.state.service(*job).is_some_and(|job| {
+                let mut dependencies = self.state.transitive_dependencies(job).into_iter();
+                dependencies.any(|(_, it)| accepts(it))
             })
+        };
+        let is_service = |it: &Service| it.id == service.id;
+        let is_migration = |it: &Service| self.state.is_job(it) && !first.contains(&it.id);
+        let is_needed =
+            first.contains(&service.id) || first.iter().any(|job| depends_on(job, &is_service));
+        if is_needed && !is_migration(service) {
+            return true;
+        }
+        let mut awaited =
+            (first.iter()).filter(|job| !is_needed || !depends_on(job, &is_migration));
+        awaited.all(|job| self.has_run(*job))
+    }
+
+    /// Only a run on the new data counts, whatever has become of the job.
+    fn has_run(&self, id: ServiceId) -> bool {
+        let member = self.operation.members.services.get(&id);
+        let (Some(job), Some(member)) = (self.state.service(id), member) else {
+            return false;
+        };
+        let completion = Dependency {
+            service: job.name().to_owned(),
+            condition: Condition::Completed,
+            on_update: true,
+            optional: false,
+            restart: false,
+        };
+        member.stage > MemberStage::Held
+            && !job.stopped
+            && !job.is_skipped()
+            && !job.was_rolled_back()
+            && is_reconciled(self.state, id, self.now)
+            && unmet_dependency(self.state, &completion, false).is_none()
     }
 
     fn verdict(&self) -> Option<OperationStep> {

@@ -32,6 +32,10 @@ impl ServiceSpec {
         self.swarmr.as_ref()?.on_rollback
     }
 
+    pub fn runs_on_copy(&self) -> bool {
+        self.swarmr.as_ref().is_some_and(|it| it.on_copy)
+    }
+
     /// Returns whether it has a port or a route, so that it must keep running.
     pub fn has_clients(&self) -> bool {
         self.has_routes() || !self.ports().is_empty() || !self.exposed_ports().is_empty()

@@ -108,6 +108,10 @@ pub struct Extension {
     /// Whether a rollback runs the job. By default it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_rollback: Option<OnRollback>,
+    /// Whether the job prepares a copy of another stack's data, before the other services start on it. Every
+    /// other deployment leaves the job out.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub on_copy: bool,
     /// Containers that run in sequence before each task's main container.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub init_containers: Vec<InitContainer>,

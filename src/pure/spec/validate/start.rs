@@ -18,6 +18,15 @@ pub(super) fn check_kind(spec: &ServiceSpec, findings: &mut Findings) {
             "set the restart condition to none or on-failure",
         );
     }
+    let is_job = spec.declared_kind() == Some(ServiceKind::Job) || spec.mode.is_job();
+    if spec.runs_on_copy() && (!is_job || spec.schedule().is_some() || spec.replicas() == Some(0)) {
+        findings.add(
+            "Swarmr.OnCopy".to_owned(),
+            "true".to_owned(),
+            "only a job that runs once can prepare a copy",
+            "give it the kind job, at least one replica, and no schedule",
+        );
+    }
 }
 
 pub(super) fn check_dependencies(name: &str, extension: &Extension, findings: &mut Findings) {

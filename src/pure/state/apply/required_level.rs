@@ -160,7 +160,9 @@ impl Op {
             Self::CreateService { .. } | Self::UpdateService { .. } => {
                 let written = self.written_service();
                 let mut dependencies = written.iter().flat_map(|(_, spec)| spec.depends_on());
-                if dependencies.any(|it| it.optional || it.restart) {
+                if written.is_some_and(|(_, spec)| spec.runs_on_copy()) {
+                    Feature::VolumeOperations.level()
+                } else if dependencies.any(|it| it.optional || it.restart) {
                     Feature::ServiceKinds.level()
                 } else {
                     oldest

@@ -38,6 +38,9 @@ impl State {
             for service in stacks.flat_map(|stack| self.stack_services(stack)) {
                 if self.is_running_for(work, service) {
                     members.services.insert(service.id, stopped());
+                } else if self.has_pending_run(service) || is_scheduled(service) {
+                    let member = Member::new(MemberRole::Stopped);
+                    members.services.insert(service.id, member);
                 }
             }
         }
@@ -49,9 +52,20 @@ impl State {
         }
         for (id, member) in &mut members.services {
             let service = self.service(*id);
-            member.is_awaited = service.is_some_and(|it| self.can_return(work, it, now));
+            member.is_awaited =
+                service.is_some_and(|it| !is_scheduled(it) && self.can_return(work, it, now));
         }
         members
+    }
+
+    /// Returns whether a job without a schedule runs, or is going to.
+    pub fn has_pending_run(&self, service: &Service) -> bool {
+        let is_updating = (service.rollout.as_ref()).is_some_and(|it| it.state.is_active());
+        let is_due = !service.is_skipped() && (is_updating || !self.has_finished(service));
+        self.is_job(service)
+            && !is_off(service)
+            && !service.spec.is_one_off()
+            && (is_due || !self.running_migrations(service).is_empty())
     }
 
     /// Returns the services that use the copies.
@@ -225,13 +239,20 @@ impl State {
     /// Returns a job that must finish before an operation stops anything. It would otherwise begin again
     /// on the data that it has half written.
     pub fn job_ahead<'a>(&'a self, operation: &'a VolumeOperation) -> Option<&'a Service> {
-        let users = self.tasks_using(&operation.spec.work);
+        let OperationSpec { work, stacks, .. } = &operation.spec;
+        let may_finish = |service: &Service| {
+            !(work.restore().is_some_and(|it| it.stops_migrations)
+                && service.spec.stack().is_some_and(|it| stacks.contains(it))
+                && self.has_pending_run(service))
+        };
+        let users = self.tasks_using(work);
         let mut users = users
             // The node holds a task without a container back until the work is done.
             .filter(|task| self.is_on_live_node(task) && task.status.state >= TaskState::Ready)
-            .filter_map(|task| self.service(task.service));
-        let stacks = operation.spec.stacks.iter();
-        let mut services = stacks.flat_map(|it| self.stack_services(it));
+            .filter_map(|task| self.service(task.service))
+            .filter(|it| may_finish(it));
+        let services = stacks.iter().flat_map(|it| self.stack_services(it));
+        let mut services = services.filter(|it| may_finish(it));
         users
             .find(|it| it.spec.mode.is_job() || self.is_running_once(it))
             .or_else(|| services.find(|it| !self.running_migrations(it).is_empty()))
@@ -285,6 +306,10 @@ impl State {
 
 fn is_off(service: &Service) -> bool {
     service.stopped || service.spec.replicas() == Some(0)
+}
+
+fn is_scheduled(service: &Service) -> bool {
+    service.spec.schedule().is_some() && !service.stopped
 }
 
 const fn stopped() -> Member {

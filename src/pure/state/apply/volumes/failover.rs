@@ -175,7 +175,7 @@ impl State {
     }
 
     /// Checks that the tasks which mount the volumes of `group` could run on `target`.
-    fn check_can_take(
+    pub fn check_can_take(
         &self,
         volume: &str,
         group: &BTreeSet<String>,

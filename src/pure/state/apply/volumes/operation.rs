@@ -9,7 +9,7 @@ use super::volume_error;
 use crate::State;
 use crate::apply::Applied;
 use crate::apply::service_actions::start_restart;
-use crate::command::Reply;
+use crate::command::{Op, Reply};
 use crate::objects::protection::FailoverPlan;
 use crate::objects::rejected::Rejected;
 use crate::objects::release_progress::StackObject;
@@ -389,6 +389,11 @@ impl State {
                     }
                 }
             }
+            // Nothing would prepare the data, so no server may start on it.
+            if !first.is_empty() && operation.error.is_some() {
+                (operation.members.services).retain(|_, it| it.role != MemberRole::Repeated);
+                return self.end_operation(index, at, operation);
+            }
             repeated = &rerun | &first;
         }
         let members = &mut operation.members.services;
@@ -410,26 +415,50 @@ impl State {
         operation: &mut VolumeOperation,
         release: &OperationRelease,
     ) -> Result<(), Rejected> {
-        let commit = &release.commit;
-        *self = self.with_release(index, at, commit, &mut |_, _| Ok::<_, Rejected>(()))?;
+        let mut commit = release.commit.clone();
+        let mut started = BTreeSet::new();
+        for effect in &mut commit.effects {
+            started.extend(self.started_by(effect));
+            // The autoscaler, or the release that was superseded, may have written the spec since.
+            if let Op::UpdateService { id, version, .. } = effect
+                && let Some(service) = self.service(*id)
+                && (service.was_rolled_back() || service.spec.autoscale().is_some())
+            {
+                *version = service.meta.version;
+            }
+        }
+        *self = self.with_release(index, at, &commit, &mut |_, _| Ok::<_, Rejected>(()))?;
         let active = self.active_release(&commit.stack);
         operation.release_number = active.map(|it| it.release.number);
         let members = &mut operation.members.services;
-        for (id, _) in commit.written_services() {
-            let runs = |it: &Arc<Service>| !it.is_skipped() && it.spec.schedule().is_none();
-            if self.service(id).is_some_and(runs) {
+        for service in started.into_iter().filter_map(|id| self.service(id)) {
+            if !service.is_skipped() && !service.stopped {
                 let held = Member {
+                    role: MemberRole::Stopped,
                     stage: MemberStage::Held,
                     is_down: true,
-                    ..Member::new(MemberRole::Stopped)
+                    is_awaited: service.spec.schedule().is_none(),
                 };
-                members.insert(id, held);
+                members.insert(service.id, held);
             }
         }
         for (id, member) in members {
             member.is_awaited &= !commit.removals.contains(&StackObject::Service(*id));
         }
         Ok(())
+    }
+
+    /// Returns the service to which an operation of a release may give new tasks. One that has finished
+    /// stays so if only its labels or policies change.
+    fn started_by(&self, effect: &Op) -> Option<ServiceId> {
+        if let Op::SteerService { id, .. } | Op::RunJob { id, .. } = effect {
+            return Some(*id);
+        }
+        let (id, spec) = effect.written_service()?;
+        let stays_finished = self.service(id).is_some_and(|old| {
+            self.has_finished(old) && !self.must_run(old) && !old.is_redeployed_by(spec)
+        });
+        (!stays_finished).then_some(id)
     }
 
     fn turn(
@@ -507,7 +536,8 @@ impl State {
             let member = operation.members.services.get(id);
             let was_stopped = member.is_some_and(|it| it.role == MemberRole::Stopped);
             let service = self.service(*id);
-            if let Some(service) = service.filter(|it| was_stopped && it.job.is_none()) {
+            let runs_on = |it: &Service| it.job.is_none() || it.spec.schedule().is_some();
+            if let Some(service) = service.filter(|it| was_stopped && runs_on(it)) {
                 let mut service = Service::clone(service);
                 names.push(service.name().to_owned());
                 service.stopped = true;

@@ -99,12 +99,15 @@ pub struct Restore {
     pub force: bool,
     /// The ID of the snapshot that keeps the replaced content.
     pub keep_as: String,
-    /// Whether all servers of its stacks stop, and not only the volumes' users and their dependants.
+    /// Whether all of its stacks stop, and not only the volumes' users and their dependants. Their jobs
+    /// start no task meanwhile.
     pub stops_stacks: bool,
+    /// Whether the migrations of those stacks are stopped too, instead of being left to finish.
+    pub stops_migrations: bool,
     /// The migrations that run again, unless a release takes their place.
     pub rerun: BTreeSet<ServiceId>,
     /// The jobs that must complete before any member starts, except those that they depend on. If one
-    /// does not, these members stay stopped.
+    /// does not, these members stay stopped. The operation's release may create the jobs.
     pub first: BTreeSet<ServiceId>,
     /// What the user must know about the data and the jobs that were chosen.
     pub warnings: Vec<String>,
