@@ -116,8 +116,10 @@ fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
             }),
             "networks" => names_to_map(node, &at, findings),
             "depends_on" => list_to_map(node, &at, findings, |place| {
-                let condition = Node::text(place, "service_started");
-                Node::new(place, Value::Map(vec![Entry::new("condition", condition)]))
+                // Both replace what an earlier file says about this dependency.
+                let condition = Entry::new("condition", Node::text(place, "service_started"));
+                let required = Entry::new("required", Node::plain(place, "true"));
+                Node::new(place, Value::Map(vec![condition, required]))
             }),
             "env_file" => {
                 each(node, |item| text_to_map(item, "path"));

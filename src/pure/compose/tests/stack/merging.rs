@@ -83,6 +83,17 @@ fn documents_extends_and_include_merge_like_compose() {
 }
 
 #[test]
+fn a_short_dependency_is_required_again() {
+    let optional = format!("{SERVICE}depends_on: {{b: {{required: false}}}}\n  b: {{image: b}}\n");
+    let overridden = format!("{optional}---\n{SERVICE}depends_on: [b]\n");
+    for (text, expected) in [(optional, json!(true)), (overridden, Value::Null)] {
+        let (services, _) = load(&[("c.yml", text)], &[]);
+        assert!(at(&services, "/0/Swarmr/DependsOn/0").is_object());
+        assert_eq!(at(&services, "/0/Swarmr/DependsOn/0/Optional"), expected);
+    }
+}
+
+#[test]
 fn an_included_file_has_its_own_variables() {
     let included = format!("{SERVICE}environment: [TAG]\nsecrets: {{s: {{environment: TAG}}}}");
     let files = [
