@@ -47,6 +47,7 @@ pub mod revision;
 pub mod route;
 pub mod selector;
 pub mod service;
+pub mod stack_restore;
 pub mod status;
 pub mod task;
 pub mod task_detail;

@@ -15,6 +15,7 @@ use swarmr_state::judge::gaps::Gap;
 
 use crate::NetworkCreate;
 use crate::release::StackRelease;
+use crate::stack_restore::{RestoreOptions, RestorePlan};
 
 /// The size limit of a [`ReleaseRequest`].
 pub const MAX_REQUEST_BYTES: usize = 64 << 20;
@@ -34,7 +35,7 @@ pub struct StackStatus {
     pub maintenance: bool,
 }
 
-/// A deployment, a rollback or a rotation.
+/// A deployment, a rollback or a rotation. A restore may be none of them.
 #[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReleaseRequest {
@@ -139,6 +140,9 @@ pub struct ReleaseOptions {
     /// still waits for its release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub imports_from: Option<NodeId>,
+    /// Replace the stack's data too. `/swarmr/v1/stacks/NAME/restore` then applies the plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreOptions>,
 }
 
 /// What a request would do.
@@ -170,6 +174,9 @@ pub struct ReleasePlan {
     /// The paths at which each service's main container has a volume in place of an anonymous one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub implicit_volumes: BTreeMap<String, BTreeSet<String>>,
+    /// What becomes of the data, if the request has `Options.Restore`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestorePlan>,
 }
 
 /// One change of a release.

@@ -26,6 +26,7 @@ use swarmr_api_types::registry::Registry;
 use swarmr_api_types::release::{ReleaseCreated, StackRelease};
 use swarmr_api_types::release_plan::{ReleasePlan, StackStatus};
 use swarmr_api_types::revision::Revision;
+use swarmr_api_types::stack_restore::Snapshot;
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::token::Token;
 use swarmr_api_types::upgrade::UpgradeReport;
@@ -127,6 +128,9 @@ endpoints! {
         status(name): GET "/swarmr/v1/stacks/{name}" => StackStatus;
         plan(name): POST "/swarmr/v1/stacks/{name}/plan" => ReleasePlan;
         apply(name): POST "/swarmr/v1/stacks/{name}/apply" => ReleaseCreated;
+        restore(name): POST "/swarmr/v1/stacks/{name}/restore" => Requested;
+        snapshots(name): GET "/swarmr/v1/stacks/{name}/snapshots" => Vec<Snapshot>;
+        take_snapshot(name): POST "/swarmr/v1/stacks/{name}/snapshots" => Snapshot;
         compose_project(name): GET "/swarmr/v1/stacks/{name}/import" => Vec<ProjectOnNode>;
         import(name): POST "/swarmr/v1/stacks/{name}/import" => ComposeProject;
         drill(name): GET "/swarmr/v1/stacks/{name}/drill" => Drill;

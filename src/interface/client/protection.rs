@@ -208,7 +208,7 @@ impl Client {
         self.with_deadline(self.deadline.max(VERIFICATION_DEADLINE))
     }
 
-    fn with_restic_deadline(&self) -> Self {
+    pub(crate) fn with_restic_deadline(&self) -> Self {
         self.with_deadline(self.deadline.max(RESTIC_DEADLINE))
     }
 }

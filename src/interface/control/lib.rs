@@ -8,7 +8,7 @@
 //! `admission` has the checks that need the cluster's state, and `status` finds problems and raises
 //! alerts. `events`, `webhooks` and `metrics` report, `certificates` obtains those of routes,
 //! `backups` uses the backup destinations, and `background` starts their loops. `releases` plans the
-//! releases of stacks, and `volumes` operates on volumes.
+//! releases of stacks, `restores` their restores, and `volumes` operates on volumes.
 
 pub mod admission;
 mod background;
@@ -28,6 +28,7 @@ pub mod operations;
 pub mod references;
 pub mod releases;
 pub mod request;
+pub mod restores;
 pub mod routes;
 pub mod snapshots;
 pub mod status;

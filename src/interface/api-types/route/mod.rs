@@ -66,6 +66,9 @@ pub enum Route {
     StackStatus(String),
     StackPlan(String),
     StackApply(String),
+    StackRestore(String),
+    SnapshotList(String),
+    SnapshotCreate(String),
     ImportSurvey(String),
     ImportStep(String),
     DrillInspect(String),
@@ -207,6 +210,7 @@ impl Route {
                 | Self::ServiceRun(_)
                 | Self::ReleaseCreate(_)
                 | Self::StackApply(_)
+                | Self::StackRestore(_)
                 | Self::ReleaseFinish(..)
                 | Self::NetworkCreate
                 | Self::NetworkPrune

@@ -34,6 +34,7 @@ use crate::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
 use crate::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
 use crate::revision::Revision;
 use crate::selector::SelectorService;
+use crate::stack_restore::Snapshot;
 use crate::token::{Token, TokenCreate};
 use crate::upgrade::{DaemonHealth, UpgradeReport, UpgradeStep};
 use crate::user::{UserCreate, UserInfo, UserUpdate};
@@ -344,7 +345,7 @@ fn services() -> Vec<Endpoint> {
         get("/swarmr/v1/stacks/{}", Viewer).namespaced().to(|it| Route::StackStatus(it.name()),
             || summary("Returns a stack's newest release, and whether the cluster can apply releases.").returns::<StackStatus>()),
         post("/swarmr/v1/stacks/{}/plan", Viewer).namespaced().to(|it| Route::StackPlan(it.name()),
-            || summary("Returns what a deployment or rollback of a stack would change.")
+            || summary("Returns what a deployment, rollback or restore of a stack would change.")
                 .accepts::<ReleaseRequest>()
                 .returns::<ReleasePlan>()),
         post("/swarmr/v1/stacks/{}/apply", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::StackApply(it.name()),
@@ -352,6 +353,19 @@ fn services() -> Vec<Endpoint> {
                 .accepts::<ReleaseRequest>()
                 .status(StatusCode::CREATED)
                 .returns::<ReleaseCreated>()),
+        post("/swarmr/v1/stacks/{}/restore", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::StackRestore(it.name()),
+            || summary("Begins to replace a stack's data with a snapshot, and returns the ID of that operation.")
+                .accepts::<ReleaseRequest>()
+                .returns::<Requested>()),
+        get("/swarmr/v1/stacks/{}/snapshots", Viewer).namespaced().to(|it| Route::SnapshotList(it.name()),
+            || summary("Lists the snapshots of a stack that its nodes keep, newest first.")
+                .flag("stored", "Lists those in its volumes' destinations instead. Requires the operator role.")
+                .text("destination", "Lists those in this destination instead. Requires the operator role.")
+                .returns::<Vec<Snapshot>>()),
+        post("/swarmr/v1/stacks/{}/snapshots", Operator).namespaced().to(|it| Route::SnapshotCreate(it.name()),
+            || summary("Takes a snapshot of a stack's volumes, which their nodes keep.")
+                .status(StatusCode::CREATED)
+                .returns::<Snapshot>()),
         get("/swarmr/v1/stacks/{}/import", Operator).to(|it| Route::ImportSurvey(it.name()),
             || summary("Returns what each node has of the Docker Compose project with a stack's name.")
                 .text("directory", "Also looks for this directory on the nodes. Requires the admin role.")

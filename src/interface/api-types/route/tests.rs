@@ -102,6 +102,7 @@ const NON_PROPOSAL_WRITES: &[&str] = &[
     "/swarmr/v1/nodes/a/hand-over-images",
     "/swarmr/v1/nodes/a/upgrade",
     "/swarmr/v1/stacks/a/import",
+    "/swarmr/v1/stacks/a/snapshots",
     "/swarmr/v1/upgrade/artifacts/a",
     "/swarmr/v1/network/doctor",
     "/swarmr/v1/page",

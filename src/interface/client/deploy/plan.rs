@@ -124,6 +124,33 @@ impl Plan {
         })
     }
 
+    /// Plans the restore that `options.restore` selects. It only reads. [`Self::rollback`] and
+    /// [`Self::deployment`] take that option too.
+    pub async fn restore(
+        client: &Client,
+        stack: &str,
+        options: &ReleaseOptions,
+    ) -> Result<Self, ClientError> {
+        let newest = client.stack_status(stack).await?.newest;
+        let request = ReleaseRequest {
+            options: ReleaseOptions {
+                supersede: true,
+                ..options.clone()
+            },
+            ..ReleaseRequest::default()
+        };
+        let mut plan = Self::request(client, stack.to_owned(), request, newest).await?;
+        // A duration would select another snapshot later.
+        let planned = plan.preview.restore.as_ref();
+        if let Some(snapshot) = planned.and_then(|it| it.snapshot.as_ref())
+            && let Some(restore) = &mut plan.request.options.restore
+        {
+            restore.id.clone_from(&snapshot.id);
+            restore.time.clear();
+        }
+        Ok(plan)
+    }
+
     /// Plans the rotation of a secret or config. It only reads.
     pub async fn rotation(
         client: &Client,
@@ -242,6 +269,11 @@ impl Plan {
     /// Begins the release, and returns its number. The error [is stale](ClientError::is_stale) if the plan is.
     pub async fn apply(&self, client: &Client) -> Result<u64, ClientError> {
         client.apply_release(&self.stack, &self.request).await
+    }
+
+    /// Like [`Self::apply`], for a plan that replaces data. Returns the ID of its operation.
+    pub async fn begin_restore(&self, client: &Client) -> Result<u64, ClientError> {
+        client.restore_stack(&self.stack, &self.request).await
     }
 }
 

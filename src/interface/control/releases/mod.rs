@@ -168,6 +168,12 @@ impl<'a> Planner<'a> {
         let mut specs = desired.specs;
         self.check_names(&specs)?;
         self.disabled = desired.disabled_services;
+        if self.options.restore.is_none() {
+            // Such a job would reset the passwords in the stack's own data.
+            let jobs = specs.services.iter().filter(|it| it.runs_on_copy());
+            self.disabled.extend(jobs.map(|it| it.name.clone()));
+            specs.services.retain(|it| !it.runs_on_copy());
+        }
         self.declare_kinds(&mut specs.services);
         self.check_renames(&specs.services, &desired.sharing_services)?;
         self.bind_directories(&mut specs.services, found)?;

@@ -97,7 +97,9 @@ impl Planner<'_> {
             .is_some_and(|it| it.has_completed);
         // The data lacks what a later release's job does if that never succeeded, or if the earlier job has
         // run since, as it does after a restore.
-        let is_due = self.is_ahead(target)
+        // A snapshot has what the jobs of its own release did.
+        let is_due = self.options.restore.is_none()
+            && self.is_ahead(target)
             && (!target.has_succeeded() || stored.is_some_and(|it| !it.is_skipped()));
         (is_job || had_completed) && setting != Some(OnRollback::Run) && !is_due
     }
@@ -206,7 +208,11 @@ impl Planner<'_> {
     pub(super) fn note_run(&mut self, id: ServiceId, spec: &ServiceSpec, run: &Run) {
         let what = if run.is_skipped {
             self.skipped.insert(id);
-            "does not run in a rollback, unless you add --run-migrations"
+            if self.options.restore.is_some() {
+                "does not run, because the restored data has its changes"
+            } else {
+                "does not run in a rollback, unless you add --run-migrations"
+            }
         } else if !run.is_job {
             return;
         } else if spec.on_rollback() == Some(OnRollback::Run) {

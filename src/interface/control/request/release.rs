@@ -48,6 +48,25 @@ impl RequestContext {
         }
     }
 
+    /// Checks a commit that an operation will apply. It cannot be staged in parts.
+    pub async fn check_deferred_release(
+        &self,
+        commit: &ReleaseCommit,
+        state: &State,
+    ) -> Result<(), WriteError> {
+        compute::run(|| self.check_release(commit, state)).await?;
+        self.check_released_images(commit, state).await?;
+        if codec::encode(commit).is_ok_and(|it| it.len() <= PART_BYTES) {
+            return Ok(());
+        }
+        let message = format!(
+            "the changes of stack {} exceed {} MiB; apply them first, and replace the data afterwards",
+            commit.stack,
+            PART_BYTES >> 20
+        );
+        Err(AdmissionError::Refused(message).into())
+    }
+
     /// Checks a commit against `state`, from which it was planned, and proposes it.
     pub async fn propose_release(
         &self,

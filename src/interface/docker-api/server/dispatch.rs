@@ -81,7 +81,9 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
         _ => {}
     }
     let max_bytes = match route {
-        Route::StackPlan(_) | Route::StackApply(_) if api.caller.role() >= ClientRole::Operator => {
+        Route::StackPlan(_) | Route::StackApply(_) | Route::StackRestore(_)
+            if api.caller.role() >= ClientRole::Operator =>
+        {
             swarmr_api_types::release_plan::MAX_REQUEST_BYTES
         }
         _ => swarmr_http_server::request::MAX_BYTES,
@@ -177,6 +179,13 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::StackStatus(stack) => releases::status(api, &stack).await,
         Route::StackPlan(stack) => Box::pin(releases::preview(api, req, &stack)).await,
         Route::StackApply(stack) => Box::pin(releases::apply(api, req, &stack)).await,
+        Route::StackRestore(stack) => Box::pin(releases::restore::begin(api, req, &stack)).await,
+        Route::SnapshotList(stack) => {
+            Box::pin(releases::restore::list_snapshots(api, req, &stack)).await
+        }
+        Route::SnapshotCreate(stack) => {
+            Box::pin(releases::restore::take_snapshot(api, &stack)).await
+        }
         Route::ImportSurvey(stack) => Box::pin(imports::survey(api, req, &stack)).await,
         Route::ImportStep(stack) => Box::pin(imports::step(api, req, &stack)).await,
         Route::DrillInspect(stack) => drills::inspect(api, &stack).await,

@@ -70,6 +70,7 @@ pub(crate) fn repeat(
         Route::Object(_, ObjectAction::Update(_)) => reply::ok(&named()),
         Route::VolumeSync(_)
         | Route::DrillRequest(_)
+        | Route::StackRestore(_)
         | Route::VolumeBackupRun(_)
         | Route::ClusterBackupRun(_) => requested_response(record.version),
         Route::VolumeFailover(name) => failover_response(state, name),

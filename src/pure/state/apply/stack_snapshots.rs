@@ -5,7 +5,7 @@ use std::sync::Arc;
 use swarmr_spec::Timestamp;
 
 use crate::State;
-use crate::objects::stack_snapshot::{KEPT_SNAPSHOTS, KeptSnapshots, StackSnapshot};
+use crate::objects::stack_snapshot::{KEPT_SNAPSHOTS, KeptSnapshots, SnapshotCause, StackSnapshot};
 
 impl State {
     /// Repeating it has no effect.
@@ -17,7 +17,14 @@ impl State {
         let mut snapshots = self.stack_snapshots(&stack).to_vec();
         snapshots.push(snapshot);
         let in_use = self.snapshots_in_use();
-        let is_spare = |snapshot: &StackSnapshot| in_use.iter().all(|(id, _)| *id != snapshot.id);
+        // Copies for other environments must not displace the way back from the last release.
+        let before_release =
+            (snapshots.iter()).rfind(|it| it.cause == SnapshotCause::BeforeRelease);
+        let before_release = before_release.map(|it| it.id.clone());
+        let is_spare = |snapshot: &StackSnapshot| {
+            before_release.as_ref() != Some(&snapshot.id)
+                && in_use.iter().all(|(id, _)| *id != snapshot.id)
+        };
         while snapshots.len() > KEPT_SNAPSHOTS
             && let Some(oldest) = snapshots[..snapshots.len() - 1].iter().position(is_spare)
         {

@@ -47,8 +47,14 @@ impl State {
         self.add_dependants(work, &mut members.services);
         let restore = work.restore();
         for id in restore.iter().flat_map(|it| it.rerun.union(&it.first)) {
-            let member = Member::new(MemberRole::Repeated);
-            members.services.insert(*id, member);
+            // A run that is stopped begins again by itself.
+            let is_interrupted = restore.is_some_and(|it| it.stops_migrations)
+                && members.services.contains_key(id)
+                && self.service(*id).is_some_and(|it| self.has_pending_run(it));
+            if !is_interrupted {
+                let member = Member::new(MemberRole::Repeated);
+                members.services.insert(*id, member);
+            }
         }
         for (id, member) in &mut members.services {
             let service = self.service(*id);

@@ -254,6 +254,26 @@ fn a_release_stays_as_long_as_a_snapshot_names_it() {
 }
 
 #[test]
+fn requested_snapshots_do_not_displace_the_one_before_the_last_release() {
+    let mut log = Log::released();
+    log.apply(record_snapshot(0, Some(1)));
+    let first = log.state.stack_snapshots(STACK)[0].clone();
+    for id in 1..=6 {
+        let change = ProtectionChange::RecordSnapshot(StackSnapshot {
+            id: id.to_string(),
+            cause: SnapshotCause::Requested,
+            ..first.clone()
+        });
+        log.apply(Op::ChangeProtection(Box::new(change)));
+    }
+    let kept = log.state.stack_snapshots(STACK).iter();
+    assert_eq!(
+        Vec::from_iter(kept.map(|it| it.id.as_str())),
+        ["0", "3", "4", "5", "6"]
+    );
+}
+
+#[test]
 fn the_snapshots_of_a_removed_stack_lose_their_release_and_begin_to_expire() {
     let mut log = Log::released();
     log.apply(record_snapshot(0, Some(1)));

@@ -24,7 +24,7 @@ use swarmr_state::{Op, Reply, State};
 
 use super::request::{DockerValidator, Request};
 use super::slots::{self, Findings, Survey};
-use super::{created_response, directories, find, require_services, rollback_problems};
+use super::{created_response, directories, find, require_services, restore, rollback_problems};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::files::admit_renewal;
@@ -53,6 +53,9 @@ pub(crate) async fn status(api: &Api, stack: &str) -> HandlerResult {
 
 pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> HandlerResult {
     let request = Request::parse(&req.body)?;
+    if request.options.restore.is_some() {
+        return Box::pin(restore::preview(api, stack, request)).await;
+    }
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(unrestricted.clone());
     if request.rollback {
@@ -132,26 +135,18 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
     api.authorize_stack(stack, &api.control.local_state())?;
     let request = Request::parse(&req.body)?;
     let options = &request.options;
+    if options.restore.is_some() {
+        return Err(ApiError::bad_request(format!(
+            "invalid request: send one with Options.Restore to /swarmr/v1/stacks/{stack}/restore"
+        )));
+    }
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(unrestricted.clone());
-    if let Some(newest) = state
-        .newest_release(stack)
-        .filter(|_| !request.rollback && !options.supersede)
-    {
-        let now = api.control.cluster_time(&state);
-        if compute::in_place(|| wire::summary(&state, newest, now)).blocks_deployments() {
-            return Err(stale(format!(
-                "release {} of stack {stack}, by {}, has not finished; wait for it, or supersede it",
-                newest.number, newest.author
-            )));
-        }
-    }
+    check_turn(api, &state, stack, &request)?;
     let found = directories::locate(api, &state, &request).await;
     let findings = survey(api, &state, &unrestricted, stack, &request, true).await?;
     if let Some(image) = findings.pulling.first() {
-        return Err(stale(format!(
-            "a node is still pulling image {image}, so nothing was applied; try again"
-        )));
+        return Err(still_pulling(image));
     }
     let facts = &findings.facts;
     let planned = compute::run(|| plan(api, &state, stack, &request, &found, facts)).await?;
@@ -193,8 +188,29 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
     created_response(&api.local_state(), stack, version)
 }
 
+pub(super) fn check_turn(
+    api: &Api,
+    state: &State,
+    stack: &str,
+    request: &Request,
+) -> Result<(), ApiError> {
+    if let Some(newest) = state
+        .newest_release(stack)
+        .filter(|_| !request.rollback && !request.options.supersede)
+    {
+        let now = api.control.cluster_time(state);
+        if compute::in_place(|| wire::summary(state, newest, now)).blocks_deployments() {
+            return Err(stale(format!(
+                "release {} of stack {stack}, by {}, has not finished; wait for it, or supersede it",
+                newest.number, newest.author
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Only a caller who may deploy the stack gets to ask the nodes. A rollback pulls nothing in advance.
-async fn survey(
+pub(super) async fn survey(
     api: &Api,
     state: &State,
     unrestricted: &State,
@@ -236,7 +252,7 @@ async fn survey(
     )))
 }
 
-fn plan(
+pub(super) fn plan(
     api: &Api,
     state: &State,
     stack: &str,
@@ -333,7 +349,13 @@ fn rollback_target<'a>(
     })
 }
 
-fn changed_since_plan(stack: &str) -> ApiError {
+pub(super) fn still_pulling(image: &str) -> ApiError {
+    stale(format!(
+        "a node is still pulling image {image}, so nothing was applied; try again"
+    ))
+}
+
+pub(super) fn changed_since_plan(stack: &str) -> ApiError {
     stale(format!(
         "stack {stack} has changed since the release was planned, so nothing was applied; try again"
     ))

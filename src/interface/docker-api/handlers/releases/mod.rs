@@ -4,6 +4,7 @@ mod apply;
 mod check;
 mod directories;
 mod request;
+pub(crate) mod restore;
 mod slots;
 
 use std::sync::Arc;

@@ -73,6 +73,7 @@ impl Request {
             request.stack.is_some(),
             request.rollback,
             request.rotation.is_some(),
+            options.restore.is_some() && request.stack.is_none() && !request.rollback,
         ];
         let problem = match &request.stack {
             _ if kinds.into_iter().filter(|is_set| *is_set).count() != 1 => {
