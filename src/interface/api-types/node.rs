@@ -351,6 +351,18 @@ pub fn binding_directory<'a>(task: &swarmr_state::Task, state: &'a State) -> Opt
     is_bound.then_some(mount.source.as_str())
 }
 
+/// Returns a volume that binds a task to its node, and that a move would take along.
+pub fn binding_volume(task: &swarmr_state::Task, state: &State) -> Option<String> {
+    if !task.is_wanted() || task.slot.node().is_some() {
+        return None;
+    }
+    // A PersistentVolume cannot be moved.
+    let uses = state.task_volumes(task).into_iter();
+    uses.filter(|used| used.nodes.is_none())
+        .find(|used| used.bound_node() == task.node && state.volume_move(&used.name).is_none())
+        .map(|used| used.name)
+}
+
 pub fn blocker_text(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &State) -> String {
     match binding_directory(task, state).filter(|_| blocker.is_blocked()) {
         Some(path) => format!("cannot leave its node, which has its directory {path}"),
@@ -370,17 +382,10 @@ fn draining_task(task: &swarmr_state::Task, state: &State) -> DrainingTask {
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),
     };
-    // A PersistentVolume cannot be moved.
-    let uses = state.task_volumes(task).into_iter();
-    let mut uses = uses.filter(|used| used.nodes.is_none());
-    let bound =
-        uses.find(|used| used.bound_node() == task.node && state.volume_move(&used.name).is_none());
     let global = task.slot.node().is_some();
     DrainingTask {
         id: task.id.to_string(),
-        volume: bound
-            .filter(|_| task.is_wanted() && !global)
-            .map_or_else(String::new, |used| used.name),
+        volume: binding_volume(task, state).unwrap_or_default(),
         directory: binding_directory(task, state)
             .unwrap_or_default()
             .to_owned(),

@@ -1,5 +1,5 @@
 //! Explanations of pending tasks, and dry runs: `GET /swarmr/v1/services/NAME/explain`, `POST
-//! /swarmr/v1/services/NAME/plan`.
+//! /swarmr/v1/services/NAME/plan` and `POST /swarmr/v1/nodes/NAME/plan`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -88,4 +88,39 @@ pub struct Step {
 pub struct StillWaiting {
     pub task: String,
     pub reason: String,
+}
+
+/// The result of a drain's dry run.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DrainPlan {
+    /// The node's tasks, by outcome and name.
+    pub tasks: Vec<DrainedTask>,
+    /// Whether the dry run ended early, so that tasks that stay may still leave.
+    pub cut_short: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct DrainedTask {
+    pub task: String,
+    pub outcome: DrainOutcome,
+    /// The node to which it moves.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    /// Why it stays, or why nothing takes its place.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+}
+
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum DrainOutcome {
+    Stays,
+    Stops,
+    Moves,
+    /// It is a job's task, which is left to finish.
+    Finishes,
 }

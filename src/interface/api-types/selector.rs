@@ -51,6 +51,9 @@ pub struct SelectorMember {
     pub address: String,
     /// Whether it receives new connections.
     pub ready: bool,
+    /// The target ports that it does not have. Without any of them, it is not ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_ports: Vec<String>,
 }
 
 impl SelectorService {
@@ -88,13 +91,18 @@ fn members(selector: &swarmr_state::SelectorService, state: &State) -> Vec<Selec
     };
     let members = assigned.members.iter().filter_map(|member| {
         let service = state.service(member.service)?;
+        let ports = selector.spec.ports.iter().zip(&member.targets);
+        let missing = ports.filter(|(_, target)| target.is_none());
+        let missing_ports: Vec<String> = missing.map(|(it, _)| it.target().to_string()).collect();
+        let has_port = member.targets.is_empty() || missing_ports.len() < member.targets.len();
         Some(SelectorMember {
             task_id: member.task,
             name: format!("{}.{}", service.name(), state.task(member.task)?.slot),
             service_id: member.service,
             node_id: member.node,
             address: member.address.to_string(),
-            ready: member.serving,
+            ready: member.serving && has_port,
+            missing_ports,
         })
     });
     let mut members: Vec<SelectorMember> = members.collect();

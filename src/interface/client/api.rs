@@ -20,7 +20,7 @@ use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::network::Pruned;
 use swarmr_api_types::operation::Operation as VolumeOperation;
 use swarmr_api_types::page::PageLinks;
-use swarmr_api_types::planning::{DryRun, Explanation};
+use swarmr_api_types::planning::{DrainPlan, DryRun, Explanation};
 use swarmr_api_types::protection::{FailoverPlan, Requested};
 use swarmr_api_types::registry::Registry;
 use swarmr_api_types::release::{ReleaseCreated, StackRelease};
@@ -94,6 +94,7 @@ endpoints! {
         inspect(name): GET "/nodes/{name}" => Node;
         update(name): POST "/nodes/{name}/update" => ();
         remove(name): DELETE "/nodes/{name}" => ();
+        plan_drain(name): POST "/swarmr/v1/nodes/{name}/plan" => DrainPlan;
         lead(name): POST "/swarmr/v1/nodes/{name}/lead" => ();
         hand_over_images(name): POST "/swarmr/v1/nodes/{name}/hand-over-images" => ImageHandover;
         upgrade(name): POST "/swarmr/v1/nodes/{name}/upgrade" => UpgradeReport;

@@ -7,6 +7,9 @@ use bytes::Bytes;
 use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarmr_api_types::route::endpoint;
+use swarmr_api_types::uri::segments;
+use swarmr_spec::remote::ClientRole;
 
 use crate::error::decode;
 use crate::target::push_query;
@@ -65,6 +68,14 @@ impl<T> Request<T> {
             body: self.body,
             response: PhantomData,
         }
+    }
+
+    /// Returns the lowest role that the endpoint accepts. What a request asks for may need more.
+    pub fn required_role(&self) -> ClientRole {
+        let path = segments(self.target.split('?').next().unwrap_or_default());
+        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        let rule = endpoint::rule(self.method.as_str(), &path);
+        rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
     }
 
     /// Returns the path and the query, for streams and for requests that are sent later.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use swarmr_api_types::doctor::DriftReport;
-use swarmr_api_types::planning::{DryRun, Explanation};
+use swarmr_api_types::planning::{DrainPlan, DryRun, Explanation};
 use swarmr_api_types::service::Assessment;
 use swarmr_io::http::Target;
 use swarmr_io::pipe::Pipe;
@@ -168,6 +168,14 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         op: Op,
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected>;
+
+    /// Simulates a drain, which stops the remaining tasks after `limit`.
+    fn rehearse_drain(
+        &self,
+        state: &State,
+        node: &Node,
+        limit: Option<swarmr_spec::Nanos>,
+    ) -> Result<DrainPlan, Rejected>;
 
     /// Compares a node's networks with their desired state, after repairing them if `mend` is set.
     async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String>;

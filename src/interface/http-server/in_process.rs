@@ -17,7 +17,7 @@ use swarmr_protocol::status::Consensus;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{OperationId, Timestamp};
-use swarmr_state::{Service, State};
+use swarmr_state::{Op, Service, State};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +25,7 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use swarmr_control::request::RequestContext;
 
+use crate::ApiError;
 use crate::logs::{ContainerLog, ContainerLogQuery, LogError, LogLine, LogQuery, LogSubject};
 
 /// The server behind an [`InProcessClient`], whose methods of the same names describe these.
@@ -87,6 +88,15 @@ impl From<ClientError> for Refusal {
     }
 }
 
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        Self {
+            status: error.status,
+            message: error.body.message,
+        }
+    }
+}
+
 impl Connector for InProcessClient {
     fn open(&self) -> Pipe {
         self.backend.connect(&self.context.caller)
@@ -117,6 +127,24 @@ impl InProcessClient {
 
     pub fn role_in(&self, namespace: &str) -> Option<ClientRole> {
         self.context.caller.role_in(namespace)
+    }
+
+    /// Checks the user's role as the API does when this request arrives.
+    pub fn authorize_request(&self, method: &Method, target: &str) -> Result<(), Refusal> {
+        let path = target.split('?').next().unwrap_or_default();
+        let checked = self.context.caller.authorize_route(method.as_str(), path);
+        Ok(checked.map(drop).map_err(ApiError::from)?)
+    }
+
+    /// Checks the user's role as the API does before it proposes this operation.
+    pub fn authorize(&self, op: &Op) -> Result<(), Refusal> {
+        Ok(self.context.authorize(op).map_err(ApiError::from)?)
+    }
+
+    /// Checks that an operation would be authorized, admitted and applied now. Nothing changes.
+    pub fn try_out(&self, op: &Op) -> Result<(), Refusal> {
+        let state = self.context.control.local_state();
+        Ok(self.context.try_out(&state, op).map_err(ApiError::from)?)
     }
 
     /// Returns the user's name as it appears in the audit log.

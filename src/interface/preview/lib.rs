@@ -1,5 +1,7 @@
 //! Converts the planner's explanations, dry runs, convergence and scaling advice to the API's types.
 
+mod drain;
+
 use swarmr_api_types::planning::{
     DryRun, Explanation, FilterFailure, NodeVerdict, Step, StillWaiting, WaitingTasks,
 };
@@ -7,6 +9,8 @@ use swarmr_api_types::service::Assessment;
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
 use swarmr_state::objects::task::{Slot, Waiting};
 use swarmr_state::{Op, Rejected, Service, State};
+
+pub use self::drain::dry_run_drain;
 
 /// Explains why a service's tasks are pending, and what would let them run.
 pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation {

@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use crate::auth::UiUser;
-use crate::layout::Layout;
+use crate::layout::{Layout, forbidden};
 use crate::parts::path;
 use crate::reply;
 
@@ -41,6 +41,11 @@ pub(crate) const fn has_data(copy: &VolumeCopy) -> bool {
 }
 
 pub(crate) fn show(ui_user: &UiUser, name: &str) -> Response<Body> {
+    let role = ui_user.role_for(name);
+    let required = api::volumes::action(name, "backup").required_role();
+    if role < required {
+        return forbidden(ui_user, &format!("Back up volume {name}"), role, required);
+    }
     render(ui_user, name, &Query::default(), None)
 }
 

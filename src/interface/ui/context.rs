@@ -1,5 +1,6 @@
 //! The input for rendering a view: a snapshot of the cluster and the user's role.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +17,12 @@ use swarmr_http_server::{InProcessClient, Query, Refusal};
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
-use swarmr_spec::{Nanos, Timestamp};
+use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::{Nanos, ServiceId, Timestamp};
 use swarmr_state::{Service, State, Task};
 use tokio::time::Instant;
 
+use crate::change::rehearsal::authorize_service;
 use crate::feed::Feed;
 use crate::route_data::{RouteCache, RouteData};
 use crate::stored_backups::{self, BackupCache, Listing};
@@ -59,6 +62,9 @@ pub(crate) struct ViewData {
     pub(crate) report: StatusReport,
     /// Explanations for the displayed service, or for all waiting services.
     pub(crate) explanations: Vec<Explanation>,
+    /// Why the user may not change a service of the view, although the role is high enough for
+    /// others, by the service's name.
+    pub(crate) reserved: BTreeMap<String, String>,
     /// Current and past resource usage of the cluster, a node, a service or a task.
     pub(crate) load: Option<QueryResult<LoadReport>>,
     pub(crate) images: Option<QueryResult<ImageList>>,
@@ -119,13 +125,24 @@ impl QuerySchedule {
 }
 
 impl ViewContext {
+    /// Returns whether the cluster may have changed without this manager's knowledge.
+    pub(crate) fn is_stale(&self) -> bool {
+        !self.consensus.has_quorum()
+    }
+
     /// Returns the user's role for the object of this name.
     pub(crate) fn role_for(&self, name: &str) -> ClientRole {
+        if self.data.reserved.contains_key(name) {
+            return ClientRole::Viewer;
+        }
         self.role_in(self.state.namespace_of(name))
     }
 
     pub(crate) fn role_for_task(&self, task: &Task) -> ClientRole {
-        self.role_in(self.state.namespace_of_service(task.service))
+        match self.state.service(task.service) {
+            Some(service) => self.role_for(service.name()),
+            None => self.role_in(self.state.namespace_of_service(task.service)),
+        }
     }
 
     /// Returns the user's role for what belongs to no namespace, such as nodes.
@@ -160,7 +177,7 @@ impl ViewContext {
         let ((), routes, backups) = tokio::join!(
             usage.refresh(api_client, view, query),
             routes.fetch(api_client, view),
-            backups.fetch(api_client, view)
+            backups.fetch(api_client, view, query)
         );
         let state = api_client.state();
         Self {
@@ -168,6 +185,7 @@ impl ViewContext {
             data: ViewData {
                 report,
                 explanations: explanations(api_client, &state, view).await,
+                reserved: reserved_services(api_client, &state, view),
                 load: usage.load.clone(),
                 images: usage.images.clone(),
                 volumes: usage.volumes.clone(),
@@ -290,6 +308,32 @@ impl Span {
     pub(crate) fn range_since(self, first: Timestamp, now: Timestamp) -> Nanos {
         (now - first).clamp(MIN_CHART_RANGE, self.length())
     }
+}
+
+/// Asks the API's authorization about each service for which the view has buttons.
+fn reserved_services(
+    api_client: &InProcessClient,
+    state: &State,
+    view: &View,
+) -> BTreeMap<String, String> {
+    let ids: Vec<ServiceId> = match view {
+        _ if api_client.role() != ClientRole::Operator => Vec::new(),
+        View::Service(name) => state.find_service(name).iter().map(|it| it.id).collect(),
+        View::Task(name) => state.find_task(name).iter().map(|it| it.service).collect(),
+        View::Stack(stack) => state.stack_services(stack).map(|it| it.id).collect(),
+        View::Route(host) => {
+            let has_host = |route: &HttpRoute| route.host() == *host;
+            let routed = state.routed_services();
+            let routed = routed.filter(|it| it.spec.routes().iter().any(has_host));
+            routed.map(|it| it.id).collect()
+        }
+        _ => Vec::new(),
+    };
+    let refusals = ids.into_iter().filter_map(|id| {
+        let refusal = authorize_service(api_client, id).err()?;
+        Some((state.service(id)?.name().to_owned(), refusal.message))
+    });
+    refusals.collect()
 }
 
 async fn explanations(

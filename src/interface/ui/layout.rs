@@ -3,13 +3,13 @@
 use hyper::{Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 use swarmr_api_types::format::namespace::grants;
-use swarmr_http_server::{Body, PAGE, UiRequest};
+use swarmr_http_server::{Body, PAGE, Refusal, UiRequest};
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::remote::ClientRole;
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};
 use crate::auth::UiUser;
-use crate::parts::{RenderedView, path};
+use crate::parts::{RenderedView, message, path};
 use crate::view::View;
 use crate::{feed, live, reply};
 
@@ -139,7 +139,7 @@ impl<'a> Layout<'a> {
             View::Stack(_) | View::Releases(_) | View::Release(..) => View::Stacks,
             View::Node(_) => View::Nodes,
             View::Route(_) => View::Routes,
-            View::Volume(_) => View::Volumes,
+            View::Volume(_) | View::Backups => View::Volumes,
             View::Network(_) => View::Networks,
             View::Object(kind, _) => View::Objects(*kind),
             View::Secret(_) | View::Config(_) => View::Files,
@@ -208,6 +208,12 @@ pub(crate) fn forbidden(
         p.refusal role="alert" { "You are signed in as " (role) ", but this requires the " (required) " role." }
     };
     Layout::of(ui_user, title).answer(StatusCode::FORBIDDEN, body)
+}
+
+/// Responds with the reason why the API would refuse what a page is for.
+pub(crate) fn refused(ui_user: &UiUser, title: &str, refusal: &Refusal) -> Response<Body> {
+    let body = html! { p.refusal role="alert" { (message(&refusal.message)) } };
+    Layout::of(ui_user, title).answer(refusal.status, body)
 }
 
 /// Redirects to the start page.

@@ -40,7 +40,7 @@ use maud::html;
 use swarmr_api_types::uri::segments;
 use swarmr_control::compute;
 use swarmr_control::request::caller::Invitation;
-use swarmr_http_server::{Body, Query, UiHandler, UiRequest};
+use swarmr_http_server::{Body, Query, UiHandler, UiRequest, whole};
 use swarmr_spec::Timestamp;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::FindError;
@@ -163,7 +163,9 @@ impl WebUi {
                     _ => missing(ui_user, "There is no such backup."),
                 };
             }
-            ["find"] => return search::answer(ui_user, &ui_request.query),
+            ["find"] => return search::answer(ui_user, &ui_request.query).await,
+            // A form's script asks before it submits, to learn whether the session has ended.
+            ["session"] => return reply::plain("text/plain", whole(ui_user.token.clone())),
             _ => {}
         }
         if let Some(kind) = file::parse(parts) {

@@ -179,6 +179,19 @@ pub(crate) fn labels(labels: &Labels) -> Markup {
     html! { (labels.collect::<Vec<_>>().join(", ")) }
 }
 
+/// Renders a message that was written for a terminal, with what it has between backticks as code.
+pub(crate) fn message(text: &impl ToString) -> Markup {
+    let text = text.to_string();
+    let is_paired = text.matches('`').count().is_multiple_of(2);
+    html! {
+        @if is_paired {
+            @for (index, piece) in text.split('`').enumerate() {
+                @if index.is_multiple_of(2) { (piece) } @else { code { (piece) } }
+            }
+        } @else { (text) }
+    }
+}
+
 /// Renders how long ago a time was.
 pub(crate) fn ago(then: Timestamp, now: Timestamp) -> Markup {
     html! { time datetime=(then.whole_seconds()) { (age::ago(then, now)) } }
@@ -291,14 +304,14 @@ pub(crate) fn task_name(task: &Task, state: &State) -> String {
     }
 }
 
-/// Finds the newest task of a slot by a name such as `web.1`.
+/// Finds the current task of a slot by a name such as `web.1`.
 pub(crate) fn find_task_by_slot<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Task>> {
     let (service, slot) = name.rsplit_once('.')?;
     let service = state.find_service(service).ok()?;
     let number: u64 = slot.parse().ok()?;
     let tasks = state.tasks_of(service.id);
     let of_slot = tasks.filter(|task| task.slot.number() == Some(number));
-    of_slot.max_by_key(|task| task.meta.created_at)
+    of_slot.max_by_key(|task| (task.is_wanted(), task.meta.created_at))
 }
 
 /// Renders a list that the script appends to. `label` is its accessible name.

@@ -1,13 +1,16 @@
 //! Substring search in the names of services, stacks, nodes, tasks, routes, networks, volumes,
-//! secrets, configs, namespaces, selector services, network policies and the UI's views.
+//! secrets, configs, images, namespaces, selector services, network policies and the UI's views.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
-use swarmr_api_types::format::natural;
+use swarmr_api_types::format::{familiar_image, natural};
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_http_server::{Body, Query};
+use swarmr_api_types::uri::encode;
+use swarmr_client::api;
+use swarmr_http_server::{Body, InProcessClient, Query};
 use swarmr_state::{Named as _, State};
 
 use crate::auth::UiUser;
@@ -18,6 +21,7 @@ use crate::view::View;
 
 /// Maximum number of results.
 const MAX_RESULTS: usize = 15;
+const IMAGES_DEADLINE: Duration = Duration::from_secs(1);
 
 /// A search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,11 +33,13 @@ struct Hit {
 
 /// Redirects to an exact or sole match, or else lists the matches. With the `list` parameter, which
 /// the page's script sends, it returns only the list.
-pub(crate) fn answer(ui_user: &UiUser, query: &Query) -> Response<Body> {
+pub(crate) async fn answer(ui_user: &UiUser, query: &Query) -> Response<Body> {
     let state = ui_user.api_client.state();
     let text = query.get("q").unwrap_or_default();
+    let images = image_names(&ui_user.api_client, query.get("list").is_none()).await;
     let hits = hits(
         &state,
+        &images,
         text.trim(),
         ui_user.api_client.namespaces().is_some(),
     );
@@ -48,6 +54,32 @@ pub(crate) fn answer(ui_user: &UiUser, query: &Query) -> Response<Body> {
     Layout::of(ui_user, &title).answer(StatusCode::OK, list(&hits))
 }
 
+/// Returns the images of the services and, if `asks_nodes` is set, all others. Suggestions go without,
+/// because each keystroke would query every node.
+async fn image_names(api_client: &InProcessClient, asks_nodes: bool) -> BTreeSet<String> {
+    if api_client.namespaces().is_some() {
+        return BTreeSet::new();
+    }
+    let state = api_client.state();
+    let specs = state
+        .services()
+        .map(|it| &it.spec.task_template.container_spec);
+    let mut names: BTreeSet<String> = specs
+        .map(|it| familiar_image(&it.image).to_owned())
+        .collect();
+    if asks_nodes {
+        let client = api_client.client().with_deadline(IMAGES_DEADLINE);
+        let listed = client.call(api::images::list()).await;
+        names.extend(
+            listed
+                .into_iter()
+                .flat_map(|it| it.images)
+                .map(|it| it.name),
+        );
+    }
+    names
+}
+
 fn list(hits: &[Hit]) -> Markup {
     html! {
         @if hits.is_empty() { p { "No results." } } @else {
@@ -57,7 +89,7 @@ fn list(hits: &[Hit]) -> Markup {
 }
 
 /// Returns the matches, best first: exact names, then prefixes.
-fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
+fn hits(state: &State, images: &BTreeSet<String>, text: &str, is_namespaced: bool) -> Vec<Hit> {
     if text.is_empty() {
         return Vec::new();
     }
@@ -110,6 +142,11 @@ fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
     for config in state.configs() {
         let name = &config.spec.name;
         consider("config", name, &|| path(&["configs", name]));
+    }
+    for name in images {
+        consider("image", name, &|| {
+            format!("{}?q={}", path(&["images"]), encode(name))
+        });
     }
     let namespaces = state.namespaces().filter(|_| state.has_namespaces());
     let objects = (namespaces.map(|it| (ObjectKind::Namespace, &it.spec.name)))

@@ -18,6 +18,7 @@ use swarmr_api_types::uri::encode;
 use swarmr_client::{Client, ClientError, Upgraded, api};
 use swarmr_http_server::{Body, Query, UiRequest, is_of_another_page, whole};
 use swarmr_io::websocket::{accept, wrap};
+use swarmr_spec::remote::ClientRole;
 use swarmr_state::Task;
 use swarmr_state::objects::container::ContainerId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
@@ -54,6 +55,10 @@ const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 /// The query parameter that names a container other than the main one.
 const CONTAINER: &str = "container";
 const CHUNK_BYTES: usize = 16 << 10;
+
+pub(crate) fn required_role() -> ClientRole {
+    api::exec::create("any").required_role()
+}
 
 /// Renders the terminal page.
 pub(crate) fn show(ui_user: &UiUser, task: &Task, query: &Query) -> Response<Body> {

@@ -9,7 +9,7 @@ use swarmr_api_types::destination::StoredBackup;
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::volume::Volume;
 use swarmr_client::{api, target};
-use swarmr_http_server::InProcessClient;
+use swarmr_http_server::{InProcessClient, Query};
 use swarmr_spec::remote::ClientRole;
 
 use crate::context::{QueryResult, ViewContext, error_message};
@@ -18,6 +18,9 @@ use crate::view::View;
 
 /// The parameter that puts the list into the page itself, for browsers without scripts.
 pub(crate) const PARAMETER: &str = "backups";
+/// The parameters of [`View::Backups`].
+pub(crate) const VOLUME: &str = "volume";
+pub(crate) const DESTINATION: &str = "from";
 /// The page's other updates wait meanwhile.
 const DEADLINE: Duration = Duration::from_secs(30);
 const ROWS: usize = 200;
@@ -36,9 +39,12 @@ impl BackupCache {
         &mut self,
         api_client: &InProcessClient,
         view: &View,
+        query: &Query,
     ) -> Option<Listing> {
-        let View::Volume(name) = view else {
-            return None;
+        let name = match view {
+            View::Volume(name) => name.as_str(),
+            View::Backups => query.get(VOLUME).filter(|name| !name.is_empty())?,
+            _ => return None,
         };
         let state = api_client.state();
         let role = api_client
@@ -46,16 +52,16 @@ impl BackupCache {
             .map_or(Some(api_client.role()), |it| {
                 it.role_in(state.namespace_of(name))
             });
-        if self.is_deferred
-            || role < Some(ClientRole::Operator)
-            || state.destinations().next().is_none()
+        if self.is_deferred || role < Some(required_role()) || state.destinations().next().is_none()
         {
             return None;
         }
         let completed_run = state.protection(name).map(|it| it.backup.completed_run);
         if self.listing.is_none() || self.completed_run != completed_run {
             let client = api_client.client().with_deadline(DEADLINE);
-            let listed = client.call(api::volumes::backups(name)).await;
+            let destination = query.get(DESTINATION).map(|it| ("destination", it));
+            let request = api::volumes::backups(name).query(destination.as_slice());
+            let listed = client.call(request).await;
             self.listing = Some(Arc::new(listed.map_err(error_message)));
             self.completed_run = completed_run;
         }
@@ -63,9 +69,15 @@ impl BackupCache {
     }
 }
 
+pub(crate) fn required_role() -> ClientRole {
+    api::volumes::backups("any").required_role()
+}
+
 pub(crate) fn render(ctx: &ViewContext, volume: &Volume) -> Part {
     let body = match ctx.data.backups.as_deref() {
-        None => html! { p { a href={ "?" (PARAMETER) "=1" } { "List the backups" } } },
+        None => {
+            html! { p { a href={ "?" (ctx.query.with(PARAMETER, "1")) } { "List the backups" } } }
+        }
         Some(Err(error)) => html! { p { "They cannot be listed: " (error) } },
         Some(Ok(backups)) if backups.is_empty() => html! { p { "None yet." } },
         Some(Ok(backups)) => html! {
@@ -76,8 +88,8 @@ pub(crate) fn render(ctx: &ViewContext, volume: &Volume) -> Part {
             @if backups.len() > ROWS { p.next { code { "swarmr backup ls " (volume.name) } " lists all " (backups.len()) "." } }
         },
     };
-    let is_shown = ctx.role_for(&volume.name) >= ClientRole::Operator
-        && ctx.state.destinations().next().is_some();
+    let is_shown =
+        ctx.role_for(&volume.name) >= required_role() && ctx.state.destinations().next().is_some();
     Part::section("stored", "Stored backups", is_shown.then_some(body))
 }
 

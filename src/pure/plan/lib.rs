@@ -32,6 +32,7 @@ pub use autoscale::{
 pub use clock::{ClockReading, SteadyClock, correct_report_times};
 pub use convergence::{assess, current_tasks};
 pub use error_rate::{RequestCounts, check_error_rate, error_rate_limit};
+pub use explain::drain::{DrainDryRun, dry_run_drain};
 pub use explain::dry_run::{DryRun, Step, dry_run};
 pub use explain::filter_failures::{FilterFailure, Verdict};
 pub use explain::fixes::Fix;

@@ -88,6 +88,16 @@ impl Consensus {
     pub const fn quorum(&self) -> usize {
         self.voters.len() / 2 + 1
     }
+
+    pub fn reachable_voters(&self) -> usize {
+        let voters = self.voters.iter();
+        voters.filter(|it| !self.unreachable.contains(it)).count()
+    }
+
+    /// Returns whether enough voters respond to commit a write.
+    pub fn has_quorum(&self) -> bool {
+        self.leader.is_some() && self.reachable_voters() >= self.quorum()
+    }
 }
 
 /// The reason why this node cannot serve reads or writes now.

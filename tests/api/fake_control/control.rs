@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use swarmr_api_types::doctor::DriftReport;
-use swarmr_api_types::planning::{DryRun, Explanation};
+use swarmr_api_types::planning::{DrainPlan, DryRun, Explanation};
 use swarmr_api_types::service::Assessment;
 use swarmr_control::daemon::ImageControl;
 use swarmr_control::daemon::{Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest};
@@ -321,6 +321,15 @@ impl Control for FakeControl {
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected> {
         swarmr_preview::dry_run(state, op, service, self.now())
+    }
+
+    fn rehearse_drain(
+        &self,
+        state: &State,
+        node: &swarmr_state::Node,
+        limit: Option<swarmr_spec::Nanos>,
+    ) -> Result<DrainPlan, Rejected> {
+        swarmr_preview::dry_run_drain(state, node, limit, self.now())
     }
 
     fn consensus(&self) -> Consensus {

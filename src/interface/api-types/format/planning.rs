@@ -1,7 +1,7 @@
 //! Formats explanations of waiting tasks, and dry runs, as text.
 
 use super::escape_controls;
-use crate::planning::{DryRun, Explanation, Step};
+use crate::planning::{DrainOutcome, DrainPlan, DryRun, Explanation, Step};
 
 /// Formats why a service's tasks are waiting, node by node, with suggested fixes.
 pub fn format_explanation(explanation: &Explanation) -> String {
@@ -79,6 +79,28 @@ pub fn format_dry_run(dry_run: &DryRun) -> String {
     }
     for warning in &dry_run.warnings {
         lines.push(format!("warning: {warning}"));
+    }
+    join_escaped(&lines)
+}
+
+/// Formats the dry run of a drain, one line per task.
+pub fn format_drain_plan(plan: &DrainPlan) -> String {
+    let lines = plan.tasks.iter().map(|it| {
+        let outcome = match it.outcome {
+            DrainOutcome::Stays => "stays".to_owned(),
+            DrainOutcome::Stops => "stops".to_owned(),
+            DrainOutcome::Moves => format!("moves to {}", it.node),
+            DrainOutcome::Finishes => "is left to finish".to_owned(),
+        };
+        let colon = if it.reason.is_empty() { "" } else { ": " };
+        format!("{} {outcome}{colon}{}", it.task, it.reason)
+    });
+    let mut lines: Vec<String> = lines.collect();
+    if lines.is_empty() {
+        lines.push("the node has no tasks".to_owned());
+    }
+    if plan.cut_short {
+        lines.push("(the dry run ended early; tasks that stay may still leave)".to_owned());
     }
     join_escaped(&lines)
 }

@@ -100,6 +100,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/restore"),
     ("POST", "/swarmr/v1/nodes/a/lead"),
     ("POST", "/swarmr/v1/nodes/a/hand-over-images"),
+    ("POST", "/swarmr/v1/nodes/a/plan"),
     ("POST", "/swarmr/v1/nodes/a/upgrade"),
     ("POST", "/swarmr/v1/upgrade/artifacts/a"),
     ("GET", "/swarmr/v1/upgrade/health"),

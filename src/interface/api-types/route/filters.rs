@@ -38,6 +38,7 @@ pub const EVENTS: &[&str] = &[
     "selector-service",
     "service",
     "task",
+    "transfer",
     "volume",
     "event",
     "label",

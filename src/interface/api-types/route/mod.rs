@@ -44,6 +44,7 @@ pub enum Route {
     NodeUpdate(String),
     NodeRemove(String),
     NodeLead(String),
+    NodeDrainPlan(String),
     NodeHandOverImages(String),
     NodeUpgrade(String),
     /// Has the artifact's digest.

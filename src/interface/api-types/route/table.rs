@@ -27,7 +27,7 @@ use crate::network::Pruned;
 use crate::network_policy::NetworkPolicy;
 use crate::one_off::OneOffCommand;
 use crate::page::{PageLinks, PageOpen};
-use crate::planning::{DryRun, Explanation};
+use crate::planning::{DrainPlan, DryRun, Explanation};
 use crate::protection::{BackupRestore, FailoverPlan, Requested, RestoreEvent, VolumeUpdate};
 use crate::registry::{Registry, RegistryLogin};
 use crate::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
@@ -218,6 +218,11 @@ fn nodes() -> Vec<Endpoint> {
                 .accepts::<NodeSpec>()),
         delete("/nodes/{}", Admin).to(|it| Route::NodeRemove(it.name()),
             || summary("Removes a node.").flag("force", "Remove the node even if it is not down.")),
+        post("/swarmr/v1/nodes/{}/plan", Viewer).to(|it| Route::NodeDrainPlan(it.name()),
+            || summary("Simulates draining a node (dry run).")
+                .text("drainTimeout", "Time allowed for tasks to move off the node, such as 5m.")
+                .flag("force", "Stop the tasks immediately.")
+                .returns::<DrainPlan>()),
         post("/swarmr/v1/nodes/{}/lead", Admin).to(|it| Route::NodeLead(it.name()),
             || summary("Transfers the leadership to a manager.")),
         post("/swarmr/v1/nodes/{}/hand-over-images", Operator).to(|it| Route::NodeHandOverImages(it.name()),

@@ -100,6 +100,7 @@ const NON_PROPOSAL_WRITES: &[&str] = &[
     "/swarmr/v1/restore-backup",
     "/swarmr/v1/nodes/a/lead",
     "/swarmr/v1/nodes/a/hand-over-images",
+    "/swarmr/v1/nodes/a/plan",
     "/swarmr/v1/nodes/a/upgrade",
     "/swarmr/v1/stacks/a/import",
     "/swarmr/v1/stacks/a/snapshots",

@@ -58,7 +58,7 @@ pub(crate) struct CreateArgs {
     /// URL of the receiver: http://… or https://…
     url: String,
     /// Event types to send: alert, build, config, namespace, network, network-policy, node,
-    /// secret, selector-service, service, task, volume [default: alert]
+    /// secret, selector-service, service, task, transfer, volume [default: alert]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     events: Vec<String>,
     /// Send alerts in addition to the types in --events

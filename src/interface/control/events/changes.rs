@@ -10,7 +10,7 @@ use swarmr_state::{
     Alert, Difference, File, FileSpec, LocalNetwork, Meta, Named, Network, Node, Service, State,
 };
 
-use super::{builds, tasks};
+use super::{builds, tasks, transfers};
 
 /// Event types that Docker does not have.
 pub const TASK: &str = "task";
@@ -19,6 +19,7 @@ pub const BUILD: &str = "build";
 pub const NAMESPACE: &str = "namespace";
 pub const NETWORK_POLICY: &str = "network-policy";
 pub const SELECTOR_SERVICE: &str = "selector-service";
+pub const TRANSFER: &str = "transfer";
 
 /// The events between two states.
 #[derive(Debug, Default)]
@@ -72,6 +73,7 @@ pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> 
         named_object_event(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))
     }));
     events.extend(failovers(previous, state));
+    events.extend(transfers::between(previous, state));
     for event in &mut events {
         let has_object = if event.action == "remove" {
             previous
@@ -397,7 +399,7 @@ impl<S: FileSpec> EventSource for File<S> {
 }
 
 /// The types of cluster events.
-pub const OURS: [&str; 12] = [
+pub const OURS: [&str; 13] = [
     ALERT,
     BUILD,
     "config",
@@ -409,5 +411,6 @@ pub const OURS: [&str; 12] = [
     SELECTOR_SERVICE,
     "service",
     TASK,
+    TRANSFER,
     "volume",
 ];

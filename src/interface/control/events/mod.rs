@@ -7,3 +7,4 @@ pub mod hub;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod transfers;

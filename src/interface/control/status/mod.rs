@@ -182,7 +182,7 @@ fn build_report(
         describe_worker(managers, &mut report);
         return report;
     }
-    report.has_quorum = has_quorum(consensus);
+    report.has_quorum = consensus.has_quorum();
     report.locks_managers = state.cluster().map(|it| it.unlock_key.is_some());
     report.leader = consensus.leader.map(|leader| name_of(state, leader));
     describe_nodes(state, consensus, &mut report);
@@ -288,17 +288,6 @@ fn describe_worker(managers: &[(NodeId, String)], report: &mut StatusReport) {
         "this node is a worker and does not have the cluster state; run swarmr status on a manager"
             .to_owned(),
     );
-}
-
-/// Returns whether enough voters respond to commit a write.
-fn has_quorum(consensus: &Consensus) -> bool {
-    consensus.leader.is_some() && reachable_voters(consensus) >= consensus.quorum()
-}
-
-fn reachable_voters(consensus: &Consensus) -> usize {
-    let voters = consensus.voters.iter();
-    let reachable_voters = voters.filter(|voter| !consensus.unreachable.contains(voter));
-    reachable_voters.count()
 }
 
 pub fn name(node: &Node) -> &str {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_api_types::node::{binding_directory, blocker_text, is_blocked};
+use swarmr_api_types::node::{binding_directory, binding_volume, blocker_text, is_blocked};
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::shell::quote;
@@ -13,7 +13,7 @@ use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, State};
 
 use super::alerts::{DRAIN_BLOCKED, MANAGER_SILENT, NODE_DOWN, QUORUM_AT_RISK, QUORUM_LOST};
-use super::{MAX_PROBLEMS, name, name_of, reachable_voters};
+use super::{MAX_PROBLEMS, name, name_of};
 
 pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
     for node in state.nodes() {
@@ -90,7 +90,7 @@ pub(super) fn missing_managers(
         );
     }
     let is_at_risk =
-        !consensus.unreachable.is_empty() && reachable_voters(consensus) == consensus.quorum();
+        !consensus.unreachable.is_empty() && consensus.reachable_voters() == consensus.quorum();
     if !report.has_quorum {
         let voters = consensus.voters.len();
         let has_abstentions = !consensus.catching_up.is_empty() || !consensus.disputing.is_empty();
@@ -202,6 +202,10 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         let count = blocked.len();
         let tasks = if count == 1 { "task" } else { "tasks" };
         let reason = blocker_text(task, first, state);
+        let move_volumes = format!(
+            "move its volumes with swarmr node drain --move-volumes {}",
+            quote(name)
+        );
         let suggestion = match first {
             DrainBlocker::Budget { .. } => {
                 "make more tasks of that service ready, relax its disruption budget"
@@ -209,7 +213,8 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
             _ if binding_directory(task, state).is_some() => {
                 "copy the files to another node and select that with a constraint on node.hostname"
             }
-            _ => "free up capacity on other nodes",
+            _ if binding_volume(task, state).is_some() => move_volumes.as_str(),
+            _ => "free up capacity on other nodes, relax the service's constraints",
         };
         report.problem(
             DRAIN_BLOCKED,

@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::trust::Roots;
+use swarmr_control::compute;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
@@ -59,6 +60,15 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     reject_manual_role_change(&state, node, role)?;
     api.propose(op).await?;
     reply::empty(StatusCode::OK)
+}
+
+/// Performs a dry run of a drain.
+pub(crate) async fn plan_drain(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let limit = drain_limit(req)?;
+    let state = api.read().await?;
+    let node = state.find_node(name)?;
+    let plan = compute::dry_run(|| api.control.rehearse_drain(&state, node, limit)).await?;
+    reply::ok(&plan)
 }
 
 /// Rejects manual role changes while autopilot is enabled, because it would revert them.

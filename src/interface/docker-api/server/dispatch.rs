@@ -3,12 +3,8 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
-use hyper::{Method, Request};
-use swarmr_access::Denied;
-use swarmr_api_types::route::endpoint;
-use swarmr_api_types::route::endpoint::{BodyCheck, is_namespace_aware};
+use hyper::Request;
 use swarmr_api_types::route::{Route, methods_of, route};
-use swarmr_api_types::uri::segments;
 use swarmr_control::request::caller::Caller;
 use swarmr_control::{compute, status};
 use swarmr_http_server::connections::Slot;
@@ -38,7 +34,9 @@ const LARGE_BODY_BYTES: usize = 64 << 10;
 pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerResult {
     let (version, path) = split_version(request.uri().path())?;
     let path = path.to_owned();
-    let body_check = authorize_route(&api.caller, request.method(), &path)?;
+    let body_check = api
+        .caller
+        .authorize_route(request.method().as_str(), &path)?;
     let route = route(request.method(), &path);
     if let Some(slot) = request.extensions().get::<Slot>()
         && streams::is_stream(&request, &route, &path)
@@ -96,28 +94,6 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
     poll_fn(|context| compute::in_place(|| response.as_mut().poll(context))).await
 }
 
-/// Checks the caller's role against a route, and returns the check that its body needs. `path` has no
-/// version.
-fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyCheck, ApiError> {
-    if caller.role() == ClientRole::Admin {
-        return Ok(BodyCheck::Nothing);
-    }
-    let parts = segments(path);
-    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let rule = endpoint::rule(method.as_str(), &parts);
-    let (needs, body_check) = rule.map_or((ClientRole::Admin, BodyCheck::Nothing), |rule| {
-        (rule.2, rule.3)
-    });
-    let why = || format!("{method} {path}");
-    let is_open = caller.namespaces().is_none() || rule.is_some_and(is_namespace_aware);
-    let denied = match (is_open, caller.role() >= needs) {
-        (true, true) => return Ok(body_check),
-        (true, false) => Denied { needs, why: why() },
-        (false, _) => Denied::outside_namespaces(needs, &why()),
-    };
-    Err(caller.refuse(&denied).into())
-}
-
 async fn respond(api: &Server, req: &BufferedRequest, route: Route) -> HandlerResult {
     if let Some(write) = &api.write {
         let handler = Box::pin(handle(api, req, route.clone()));
@@ -152,6 +128,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::NodeInspect(name) => nodes::inspect(api, &name).await,
         Route::NodeUpdate(name) => nodes::update(api, req, &name).await,
         Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
+        Route::NodeDrainPlan(name) => nodes::plan_drain(api, req, &name).await,
         Route::NodeLead(name) => nodes::transfer_leadership(api, &name).await,
         Route::NodeHandOverImages(name) => images::hand_over(api, &name).await,
         Route::NodeUpgrade(name) => upgrades::step(api, req, &name).await,

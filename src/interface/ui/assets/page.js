@@ -1,5 +1,5 @@
-// Applies live updates, one part of the page at a time, searches as the user types ("/" focuses the search field), and
-// labels the cells of tables for narrow screens. Everything else works without this script.
+// Applies live updates, one part of the page at a time, searches as the user types ("/" focuses the search field), labels
+// the cells of tables for narrow screens, and guards forms. Everything else works without this script.
 "use strict";
 
 const main = document.getElementById("main");
@@ -121,6 +121,37 @@ field?.form.addEventListener("keydown", (event) => {
     event.preventDefault();
     const all = [field, ...found.querySelectorAll("a")];
     all[all.indexOf(document.activeElement) + step]?.focus();
+});
+
+// A confirmation is that of the previewed choice, so another choice takes it away.
+document.getElementById("chooser")?.addEventListener("input", () => document.getElementById("confirm")?.remove());
+
+// Sends a form with long texts only within a session, so that they are not lost to the sign-in page.
+let checkedForm = null;
+let isChecking = false;
+main.addEventListener("submit", async (event) => {
+    const form = event.target;
+    const token = form.querySelector("[name=token]");
+    if (!token || !form.querySelector("textarea") || form === checkedForm) return;
+    event.preventDefault();
+    if (isChecking) return;
+    isChecking = true;
+    const answer = await fetch("/page/session").catch(() => null);
+    // A new session has another token.
+    if (answer?.ok) token.value = await answer.text().catch(() => token.value);
+    isChecking = false;
+    link.textContent = "";
+    if (!answer) {
+        link.textContent = "This manager is not responding, so nothing was sent. Try again.";
+    } else if (answer.status === 401) {
+        const signIn = Object.assign(document.createElement("a"), { href: "/page/login", target: "_blank" });
+        signIn.textContent = "Sign in again in another tab";
+        link.append("Your session has ended, so nothing was sent. ", signIn, ", and then submit this form again.");
+    } else {
+        checkedForm = form;
+        form.requestSubmit(event.submitter);
+        checkedForm = null;
+    }
 });
 labelCells(main);
 follow();

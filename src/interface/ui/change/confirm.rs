@@ -3,12 +3,15 @@
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::planning::format_dry_run;
+use swarmr_api_types::image::ImageRemoved;
 use swarmr_api_types::planning::DryRun;
+use swarmr_api_types::route::Route;
 use swarmr_http_server::{Body, InProcessClient, Refusal, UiRequest};
 
-use super::{Choice, PendingChange};
+use super::{Choice, PendingChange, rehearsal};
 use crate::auth::UiUser;
 use crate::layout::Layout;
+use crate::parts::message;
 use crate::reply;
 
 /// Maximum number of dry-run steps shown. There may be thousands.
@@ -46,19 +49,47 @@ pub(crate) async fn apply(
     plan: PendingChange,
 ) -> Response<Body> {
     if plan.needs_choice() {
-        return confirmation_page(ui_user, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
+        return confirmation_page(
+            ui_user,
+            &plan,
+            StatusCode::BAD_REQUEST,
+            Ok(Markup::default()),
+        );
     }
     let method = plan.method.clone();
     let body = plan.body.clone();
     let key = ui_request.form.get("key");
     let api_client = &ui_user.api_client;
-    match api_client.change(method, &plan.target, body, key).await {
-        Ok(_) => reply::redirect(&plan.after),
+    let response = api_client.change(method, &plan.target, body, key).await;
+    match response.and_then(|response| check_response(&plan, &response)) {
+        Ok(()) => reply::redirect(&plan.after),
         Err(refusal) => confirmation_page(ui_user, &plan, refusal.status, Err(refusal)),
     }
 }
 
-async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<String, Refusal> {
+/// Fails if the API has answered with a success, but names nodes on which the change failed.
+fn check_response(plan: &PendingChange, response: &[u8]) -> Result<(), Refusal> {
+    if !matches!(rehearsal::route_of(plan), Route::ImageRemove(_)) {
+        return Ok(());
+    }
+    let removed: ImageRemoved = serde_json::from_slice(response).unwrap_or_default();
+    if removed.errors.is_empty() {
+        return Ok(());
+    }
+    let errors = removed.errors.iter();
+    let mut lines: Vec<String> = errors
+        .map(|it| format!("Cannot remove it from node {}: {}", it.hostname, it.error))
+        .collect();
+    if !removed.nodes.is_empty() {
+        lines.push(format!("It was removed from {}.", removed.nodes.join(", ")));
+    }
+    Err(Refusal {
+        status: StatusCode::CONFLICT,
+        message: lines.join("\n"),
+    })
+}
+
+async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<Markup, Refusal> {
     match (&plan.choice, &plan.dry_run) {
         (
             Some(Choice::Node {
@@ -69,8 +100,11 @@ async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<S
             status: StatusCode::CONFLICT,
             message: why.clone(),
         }),
-        (_, Some(target)) => dry_run(api_client, target, plan.body.clone()).await,
-        (_, None) => Ok(String::new()),
+        (_, Some(target)) => {
+            let steps = dry_run(api_client, target, plan.body.clone()).await?;
+            Ok(planned_steps(&steps))
+        }
+        (_, None) => rehearsal::try_out(api_client, plan).await,
     }
 }
 
@@ -94,18 +128,26 @@ fn confirmation_page(
     ui_user: &UiUser,
     plan: &PendingChange,
     status: StatusCode,
-    outcome: Result<String, Refusal>,
+    outcome: Result<Markup, Refusal>,
 ) -> Response<Body> {
-    let can_apply = outcome.is_ok() && !plan.needs_choice();
+    let denial = rehearsal::authorize(&ui_user.api_client, plan).err();
+    let can_apply = outcome.is_ok() && denial.is_none() && !plan.needs_choice();
     let body = html! {
         @if !plan.effect.is_empty() { p { (plan.effect) } }
         @if let Some(choice) = &plan.choice { (chooser(choice)) }
         @match outcome {
-            Err(refusal) => p.refusal role="alert" { (refusal.message) },
-            Ok(steps) => (planned_steps(&steps)),
+            Err(refusal) => {
+                p.refusal role="alert" { (message(&refusal.message)) }
+                // The form's version is stale after a conflict, and a reload would send it again.
+                @if denial.is_none() { p { a href="" { "Preview it again" } } }
+            }
+            Ok(preview) => {
+                @if let Some(denial) = &denial { p.refusal { "You cannot make this change: " (message(&denial.message)) } }
+                (preview)
+            }
         }
         @if can_apply {
-            form method="post" {
+            form #confirm method="post" {
                 input type="hidden" name="token" value=(ui_user.token);
                 input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
                 @for (name, value) in &plan.params { input type="hidden" name=(name) value=(value); }
@@ -128,7 +170,7 @@ pub(super) fn planned_steps(steps: &str) -> Markup {
 
 fn chooser(choice: &Choice) -> Markup {
     html! {
-        form {
+        form #chooser {
             @match choice {
                 Choice::Replicas(now) => label {
                     "Replicas "

@@ -6,6 +6,7 @@ pub(crate) mod file;
 pub(crate) mod form;
 mod node;
 pub(crate) mod object;
+pub(crate) mod rehearsal;
 mod removal;
 mod rotation;
 pub(crate) mod secret;
@@ -102,7 +103,7 @@ pub(crate) fn from_path(
         }
         "nodes" => {
             let node = state.find_node(name)?;
-            NodeChange::parse(path_segment).map(|change| change.plan(state, node, params))
+            NodeChange::parse(path_segment).map(|change| change.plan(node, params))
         }
         "volumes" => volume::plan(state, find_volume(state, name)?, path_segment, params)?,
         "access" => {
@@ -124,7 +125,7 @@ pub(crate) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Mar
 
 /// Renders a button that opens a service's form, or nothing if the role is insufficient.
 pub(crate) fn edit_button(role: ClientRole, service: &str) -> Markup {
-    html! { @if role >= form::ROLE { a.button href=(path(&["services", service, "edit"])) { "Edit" } } }
+    html! { @if role >= form::required_role() { a.button href=(path(&["services", service, "edit"])) { "Edit" } } }
 }
 
 pub(crate) fn buttons<C: Change>(role: ClientRole, changes: &[C], name: &str) -> Markup {

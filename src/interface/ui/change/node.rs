@@ -8,7 +8,7 @@ use swarmr_spec::{Availability, Role};
 use swarmr_state::{Named as _, Node, State};
 
 use super::{Change, PendingChange};
-use crate::parts::{count, path};
+use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeChange {
@@ -47,7 +47,8 @@ impl Change for NodeChange {
 
     fn required_role(&self) -> ClientRole {
         match self {
-            Self::Activate | Self::Pause | Self::Drain => ClientRole::Operator,
+            Self::Activate | Self::Pause | Self::Drain => api::nodes::update("any").required_role(),
+            // The endpoint refuses an operator's update if it selects managers.
             Self::Promote | Self::Demote => ClientRole::Admin,
         }
     }
@@ -69,9 +70,12 @@ impl NodeChange {
             .find(|change| change.path_segment() == path_segment)
     }
 
-    /// Returns the actions that would change the node.
-    pub(crate) fn applicable(node: &Node) -> Vec<Self> {
+    /// Returns the actions that would change the node. Autopilot takes the choice of roles away.
+    pub(crate) fn applicable(state: &State, node: &Node) -> Vec<Self> {
         let mut actions = Self::ALL.to_vec();
+        if state.autopilot().is_some() {
+            actions.retain(|change| change.after(node).1 == node.spec.role);
+        }
         actions.retain(|change| change.after(node) != (node.spec.availability, node.spec.role));
         actions
     }
@@ -90,10 +94,9 @@ impl NodeChange {
     }
 
     /// Builds the update for a node, conditional on the version that the user saw.
-    pub(crate) fn plan(self, state: &State, node: &Node, params: &Query) -> PendingChange {
+    pub(crate) fn plan(self, node: &Node, params: &Query) -> PendingChange {
         let name = node.name_text();
         let id = node.id.to_string();
-        let tasks = usize::try_from(state.usage(node.id).active).unwrap_or(usize::MAX);
         let (title, effect) = match self {
             Self::Activate => (
                 format!("Activate {name}"),
@@ -105,11 +108,7 @@ impl NodeChange {
             ),
             Self::Drain => (
                 format!("Drain {name}"),
-                format!(
-                    "The node will accept no new tasks, and its {} will move to other nodes according to each \
-                     service's settings.",
-                    count(tasks, "task")
-                ),
+                "The node will accept no new tasks. Those that can run elsewhere move, as in a rolling update.".to_owned(),
             ),
             Self::Promote => (
                 format!("Promote {name} to manager"),

@@ -1,9 +1,8 @@
 //! Actions that remove an object.
 
 use hyper::Method;
-use swarmr_api_types::route::endpoint;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_client::api;
+use swarmr_client::{Request, api};
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::{FindError, Named, State};
 
@@ -47,10 +46,7 @@ impl Change for Removal {
     }
 
     fn required_role(&self) -> ClientRole {
-        let request = self.request("any");
-        let segments: Vec<&str> = request.split('/').skip(1).collect();
-        let rule = endpoint::rule("DELETE", &segments);
-        rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
+        self.request("any").required_role()
     }
 }
 
@@ -78,14 +74,13 @@ impl Removal {
         all.find(|removal| removal.of() == kind && path_segment == PATH_SEGMENT)
     }
 
-    /// Returns the target of the API request.
-    fn request(&self, id: &str) -> String {
+    fn request(self, id: &str) -> Request<()> {
         match self {
-            Self::Image => api::images::remove(id).target(),
-            Self::Token => api::tokens::remove(id).target(),
-            Self::Client => api::clients::remove(id).target(),
-            Self::Object(kind) => api::objects::remove(kind.path(), id).target(),
-            _ => api::collections::remove(self.of(), id).target(),
+            Self::Image => api::images::remove(id).decode_as(),
+            Self::Token => api::tokens::remove(id),
+            Self::Client => api::clients::remove(id),
+            Self::Object(kind) => api::objects::remove(kind.path(), id),
+            _ => api::collections::remove(self.of(), id),
         }
     }
 
@@ -159,7 +154,7 @@ impl Removal {
             title: format!("Remove {noun} {name}"),
             effect: self.effect().to_owned(),
             method: Method::DELETE,
-            target: self.request(&id),
+            target: self.request(&id).target(),
             body: Vec::new(),
             dry_run: None,
             params: Vec::new(),

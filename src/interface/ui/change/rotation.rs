@@ -35,7 +35,7 @@ impl Change for Rotation {
     }
 
     fn required_role(&self) -> ClientRole {
-        ClientRole::Admin
+        swarm_update("0", None).required_role()
     }
 }
 

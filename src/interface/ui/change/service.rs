@@ -63,7 +63,10 @@ impl Change for ServiceChange {
     }
 
     fn required_role(&self) -> ClientRole {
-        ClientRole::Operator
+        match self {
+            Self::Scale => api::services::update("any").required_role(),
+            _ => api::services::action("any", self.path_segment()).required_role(),
+        }
     }
 
     fn query(&self) -> String {

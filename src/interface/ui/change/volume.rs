@@ -2,7 +2,6 @@
 
 use hyper::Method;
 use swarmr_api_types::format::natural;
-use swarmr_api_types::route::endpoint;
 use swarmr_api_types::volume::{self, Volume};
 use swarmr_client::{Request, api};
 use swarmr_http_server::Query;
@@ -46,10 +45,7 @@ impl Change for VolumeChange {
     }
 
     fn required_role(&self) -> ClientRole {
-        let request = self.request("any").target();
-        let segments: Vec<&str> = request.split('/').skip(1).collect();
-        let rule = endpoint::rule("POST", &segments);
-        rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
+        self.request("any").required_role()
     }
 }
 

@@ -13,13 +13,14 @@ use tokio::time::timeout;
 
 /// Selectable event types and their labels. Every manager has the cluster's events; container
 /// events are fetched from each node.
-pub(crate) const KINDS: [(&str, &str); 12] = [
+pub(crate) const KINDS: [(&str, &str); 13] = [
     ("", "cluster"),
     ("alert", "alerts"),
     ("service", "services"),
     ("task", "tasks"),
     ("node", "nodes"),
     ("network", "networks"),
+    ("transfer", "moves, backups and restores"),
     ("secret", "secrets"),
     ("config", "configs"),
     ("namespace", "namespaces"),

@@ -72,6 +72,7 @@ pub(crate) fn of_event(event: &Event) -> Markup {
         "service" | "task" | "node" | "network" | "secret" | "config" => {
             Some(path(&[&format!("{}s", event.kind), &event.actor.id]))
         }
+        "transfer" | "volume" if event.action != "purge" => Some(path(&["volumes", name])),
         "namespace" => Some(path(&[ObjectKind::Namespace.path(), name])),
         "selector-service" => Some(path(&[ObjectKind::SelectorService.path(), name])),
         "network-policy" => Some(path(&[ObjectKind::NetworkPolicy.path(), name])),

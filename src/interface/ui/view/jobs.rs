@@ -8,7 +8,9 @@ use swarmr_state::Service;
 use super::services::{tasks_state, trouble};
 use crate::change::{ServiceChange, button};
 use crate::context::ViewContext;
-use crate::parts::{Part, Tone, ago, head, logs_path, service_link, short_list, state};
+use crate::parts::{
+    Part, Tone, ago, head, logs_path, message, release_link, service_link, short_list, state,
+};
 
 /// Runs of each job on a stack's page.
 const RECENT_RUNS: usize = 3;
@@ -27,15 +29,17 @@ pub(super) fn table(ctx: &ViewContext, jobs: &[&Service]) -> Markup {
 fn row(ctx: &ViewContext, service: &Service) -> Markup {
     let name = service.name();
     let runs = newest_runs(service);
+    let failure = failed_release(ctx, service);
     html! {
         tr {
             th scope="row" { (service_link(name)) }
             td { (schedule(ctx, service)) }
             td {
-                @if service.job.is_none() { (tasks_state(ctx, service)) (trouble(ctx, service)) }
+                @if let Some(failure) = &failure { (failure) }
+                @else if service.job.is_none() { (tasks_state(ctx, service)) (trouble(ctx, service)) }
                 @else if runs.is_empty() { "none yet" }
                 @else { ul { @for run in runs.iter().take(RECENT_RUNS) { li { (run_line(ctx, service, run)) } } } }
-                @if service.is_skipped() { p.next { "Skipped by a rollback or a rotation." } }
+                @if service.is_skipped() && failure.is_none() { p.next { "Skipped by a rollback or a rotation." } }
             }
             td {
                 div.buttons {
@@ -45,6 +49,20 @@ fn row(ctx: &ViewContext, service: &Service) -> Markup {
             }
         }
     }
+}
+
+/// Renders the release that a job has failed, if the job has not run since. The rollback leaves it
+/// skipped, which counts as completed.
+pub(super) fn failed_release(ctx: &ViewContext, service: &Service) -> Option<Markup> {
+    let stack = service.spec.stack().filter(|_| service.is_skipped())?;
+    let release = ctx.state.stack_history(stack)?.releases.last()?;
+    let failure = release.failure.as_ref();
+    let failure = failure.filter(|it| it.service == service.name())?;
+    Some(html! {
+        (state(Tone::Bad, "failed")) " in "
+        (release_link(stack, release.number, &format!("release {}", release.number)))
+        @if let Some(task) = failure.task { " · " a href=(logs_path(&task.to_string())) { "its log" } }
+    })
 }
 
 pub(super) fn runs(ctx: &ViewContext, service: &Service) -> Option<Part> {
@@ -105,6 +123,6 @@ fn run_line(ctx: &ViewContext, service: &Service, run: &JobRun) -> Markup {
             @else { a href=(logs_path(&ids.join(","))) { "logs of run " (number) } }
         }
         @if !run.message.is_empty() { p.next { (run.message) } }
-        @if let Some(waiting) = waiting { p.next { (waiting) } }
+        @if let Some(waiting) = waiting { p.next { (message(waiting)) } }
     }
 }

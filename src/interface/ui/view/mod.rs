@@ -2,6 +2,7 @@
 //! navigation are shared by all of them.
 
 mod access;
+mod backups;
 mod coverage;
 mod drills;
 mod events;
@@ -37,12 +38,13 @@ mod volume;
 mod volumes;
 mod waiting;
 
+use maud::html;
 use swarmr_api_types::route::object::ObjectKind::{
     self, Namespace, NetworkPolicy, SelectorService,
 };
 
 use crate::context::ViewContext;
-use crate::parts::{RenderedView, find_volume, not_found};
+use crate::parts::{Part, RenderedView, find_volume, not_found};
 
 /// Why the object of a view does not exist.
 pub(crate) type NotFound = Box<dyn std::error::Error + Send + Sync>;
@@ -60,6 +62,8 @@ pub(crate) enum View {
     /// Secrets and configs.
     Files,
     Volumes,
+    /// The stored backups of the volume that the query names, which need not exist any more.
+    Backups,
     Images,
     Logs,
     Events,
@@ -129,6 +133,7 @@ impl View {
         let name = |name: &&str| (*name).to_owned();
         Some(match parts {
             ["waiting"] => Self::Waiting,
+            ["backups"] => Self::Backups,
             ["nodes", node] => Self::Node(name(node)),
             ["services", service] => Self::Service(name(service)),
             ["stacks", stack, "overview"] => Self::Stack(name(stack)),
@@ -148,6 +153,14 @@ impl View {
     }
 
     pub(crate) fn render(&self, ctx: &ViewContext) -> Result<RenderedView, NotFound> {
+        let mut rendered = self.content(ctx)?;
+        if ctx.is_stale() {
+            rendered.parts.insert(0, stale_notice());
+        }
+        Ok(rendered)
+    }
+
+    fn content(&self, ctx: &ViewContext) -> Result<RenderedView, NotFound> {
         let state = &ctx.state;
         Ok(match self {
             Self::Overview => overview::render(ctx),
@@ -159,6 +172,7 @@ impl View {
             Self::Networks => networks::render(ctx),
             Self::Files => files::render(ctx),
             Self::Volumes => volumes::render(ctx),
+            Self::Backups => backups::render(ctx),
             Self::Images => images::render(ctx),
             Self::Logs => logs::render(ctx),
             Self::Events => events::render(ctx),
@@ -191,4 +205,14 @@ impl View {
             Self::Config(name) => file::of_config(ctx, state.find_config(name)?),
         })
     }
+}
+
+fn stale_notice() -> Part {
+    let notice = html! {
+        p.refusal role="alert" {
+            "This page may be out of date. This manager is not in touch with a quorum, so it shows what it "
+            "last knew, and can change nothing. Try another manager."
+        }
+    };
+    Part::plain("stale", notice)
 }

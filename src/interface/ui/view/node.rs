@@ -11,7 +11,7 @@ use super::nodes::{condition, in_use};
 use crate::change::{NodeChange, Removal, button, buttons};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, ago, count, facts, labels, paginate, path, short_list, task_link,
+    Part, RenderedView, ago, count, facts, labels, message, paginate, path, short_list, task_link,
     task_name, task_state,
 };
 
@@ -60,7 +60,7 @@ fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
         ]))
         p.buttons {
             a.button href={ (path(&["logs"])) "?of=" (id) } { "Logs" }
-            (buttons(role, &NodeChange::applicable(node), &id))
+            (buttons(role, &NodeChange::applicable(&ctx.state, node), &id))
             @if node.is_down() { (button(role, &Removal::Node, &id)) }
         }
     };
@@ -71,7 +71,10 @@ fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
 fn drain_progress(shown: &wire::Node) -> Part {
     let drain = shown.swarmr.as_ref().and_then(|it| it.drain.as_ref());
     let tasks = drain.map_or(&[][..], |drain| drain.tasks.as_slice());
-    let tasks = short_list(tasks, |task| html! { (task.name) ": " (task.reason) });
+    let tasks = short_list(
+        tasks,
+        |task| html! { (task.name) ": " (message(&task.reason)) },
+    );
     Part::section("drain", "Tasks left to drain", tasks)
 }
 

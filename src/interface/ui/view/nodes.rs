@@ -66,17 +66,20 @@ fn card(ctx: &ViewContext, node: &Node) -> Part {
 pub(super) fn condition(ctx: &ViewContext, node: &Node) -> Markup {
     let shown = shown_state(node);
     let tone = match shown {
+        _ if ctx.is_stale() => Tone::Idle,
         NodeState::Ready if node.description.condition.is_impaired() => Tone::Busy,
         NodeState::Ready => Tone::Good,
         NodeState::Down => Tone::Bad,
         NodeState::Unknown => Tone::Busy,
     };
-    let is_leader = ctx.consensus.leader == Some(node.id);
+    let is_leader = !ctx.is_stale() && ctx.consensus.leader == Some(node.id);
     html! {
         (state(tone, &word(&shown)))
+        @if ctx.is_stale() { " when last known" }
         @for condition in conditions(node) { " · " (condition.name().replace('-', " ")) }
         @if node.spec.role == Role::Manager { " · manager" }
         @if is_leader { " (leader)" }
+        @if ctx.consensus.unreachable.contains(&node.id) { " · " (state(Tone::Bad, "unreachable")) }
         @match node.spec.availability {
             Availability::Active => {}
             Availability::Pause => " · paused",

@@ -14,9 +14,17 @@ use crate::parts::{Part, Tone, ago, facts, head, node_link, state};
 pub(super) fn backup_cell(ctx: &ViewContext, volume: &Volume) -> Markup {
     html! {
         @if let Some(backups) = &volume.backups {
-            (age(ctx, backups.state.last_success))
+            (age(ctx, last_backup(ctx, volume, backups)))
             @if backups.state.is_failing() { " " (state(Tone::Bad, "failing")) }
         }
+    }
+}
+
+/// As in the coverage, a backup of content that a restore has replaced does not count.
+fn last_backup(ctx: &ViewContext, volume: &Volume, backups: &VolumeBackups) -> Option<Timestamp> {
+    match ctx.state.protection(&volume.name) {
+        Some(record) if volume.node_id.is_some() => record.backed_up_at(),
+        _ => backups.state.last_success,
     }
 }
 
@@ -46,7 +54,7 @@ pub(super) fn backups(ctx: &ViewContext, volume: &Volume) -> Part {
             html! { @if let Some(since) = progress.due_since { (ago(since, ctx.now)) } };
         facts(&[
             ("Policy", html! { code { (backups.policy) } }),
-            ("Last backup", age(ctx, progress.last_success)),
+            ("Last backup", age(ctx, last_backup(ctx, volume, backups))),
             ("Last verified", age(ctx, progress.last_verified)),
             ("Due since", due_since),
             ("Error", error(&progress.error)),

@@ -190,7 +190,7 @@ fn files(source: &ReleaseSource) -> Markup {
             @if file.content == REDACTED {
                 p.next { "Viewers do not see its content." }
             } @else {
-                div.listing tabindex="0" { (credentials::lines(file.content.lines())) }
+                div.listing tabindex="0" { (credentials::yaml(&file.content)) }
             }
         }
     }

@@ -51,6 +51,13 @@ fn readiness(service: &SelectorService) -> Markup {
     let tone = match service.ready_members() {
         0 => Tone::Bad,
         ready if ready < service.members.len() => Tone::Busy,
+        _ if service
+            .members
+            .iter()
+            .any(|it| !it.missing_ports.is_empty()) =>
+        {
+            Tone::Busy
+        }
         _ => Tone::Good,
     };
     state(tone, &members(service))
@@ -118,7 +125,10 @@ fn member(ctx: &ViewContext, member: &SelectorMember) -> Markup {
     html! {
         tr {
             th scope="row" { a href=(path(&["tasks", &member.task_id.to_string()])) { (member.name) } }
-            td { @if member.ready { (state(Tone::Good, "ready")) } @else { (state(Tone::Busy, "not ready")) } }
+            td {
+                @if member.ready { (state(Tone::Good, "ready")) } @else { (state(Tone::Busy, "not ready")) }
+                @if !member.missing_ports.is_empty() { p.next { "It has no port " (member.missing_ports.join(" or ")) "." } }
+            }
             td { (member.address) }
             td { @if let Some(node) = ctx.state.node(member.node_id) { (node_link(node)) } }
         }

@@ -16,8 +16,8 @@ use super::overview::progress;
 use crate::change::form;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, count, empty_state, paginate, path, service_link, stack_of,
-    state, unbroken,
+    Part, RenderedView, Tone, ago, count, empty_state, message, paginate, path, service_link,
+    stack_of, state, unbroken,
 };
 
 /// Rows per page.
@@ -64,7 +64,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
         tools: html! {
             div.tools {
                 (search(ctx, order))
-                @if ctx.role >= form::ROLE { a.button.main href=(path(&["new", "service"])) { "Create service" } }
+                @if ctx.role >= form::required_role() { a.button.main href=(path(&["new", "service"])) { "Create service" } }
             }
         },
         ..RenderedView::new("Services", vec![Part::section("list", &found, Some(list))])
@@ -163,13 +163,20 @@ fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Markup {
 
 /// Renders the numbers of running and desired tasks.
 pub(super) fn tasks_state(ctx: &ViewContext, service: &Service) -> Markup {
+    if let Some(failure) = super::jobs::failed_release(ctx, service) {
+        return failure;
+    }
     let counts = wire::service::status(service, &ctx.state);
     let shown = wire::Service {
         service_status: Some(counts),
         ..wire::service::render(service, &ctx.state)
     };
     if counts.completed_replicas > 0 && counts.expected_tasks() == 0 {
-        return state(Tone::Good, "completed");
+        return if service.is_skipped() {
+            state(Tone::Idle, "skipped")
+        } else {
+            state(Tone::Good, "completed")
+        };
     }
     state(tone(ctx, service), &replicas(&shown))
 }
@@ -206,7 +213,7 @@ pub(super) fn trouble(ctx: &ViewContext, service: &Service) -> Markup {
     let failed =
         wire::service::final_tasks(service, &ctx.state).find(|task| !task.status.err.is_empty());
     html! {
-        @if let Some(waiting) = waiting { p.next { (waiting) } }
+        @if let Some(waiting) = waiting { p.next { (message(waiting)) } }
         @if let Some(task) = failed { p.next { (task.status.err) } }
     }
 }

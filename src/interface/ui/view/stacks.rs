@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use swarmr_api_types::format::natural;
-use swarmr_spec::remote::ClientRole;
 use swarmr_state::Service;
 
 use super::{releases, stack};
@@ -13,6 +12,7 @@ use crate::parts::{
     Part, RenderedView, count, empty_state, logs_path, paginate, path, release_link, releases_path,
     stack_of, stack_path,
 };
+use crate::stack::ROLE;
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -36,7 +36,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
         (pages)
     };
     let tools = html! {
-        @if ctx.role >= ClientRole::Operator {
+        @if ctx.role >= ROLE {
             p.buttons { a.button href=(path(&["stacks", "deploy"])) { "Deploy a Compose file" } }
         }
     };

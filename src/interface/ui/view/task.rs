@@ -4,7 +4,6 @@
 use maud::{Markup, html};
 use swarmr_api_types::format::{short_id, size};
 use swarmr_spec::Timestamp;
-use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::task::{ContainerStatus, DesiredState, TaskState};
 use swarmr_state::{Service, Task};
 
@@ -13,9 +12,10 @@ use super::{load, task_containers};
 use crate::context::ViewContext;
 use crate::feed::line;
 use crate::parts::{
-    Part, RenderedView, ago, facts, feed_list, path, service_link, task_name, task_remarks,
-    task_state,
+    Part, RenderedView, ago, facts, feed_list, message, path, service_link, task_name,
+    task_remarks, task_state,
 };
+use crate::shell;
 
 pub(super) fn render(ctx: &ViewContext, task: &Task) -> RenderedView {
     let service = ctx.state.service(task.service);
@@ -46,10 +46,10 @@ fn course(ctx: &ViewContext, task: &Task) -> Part {
             (step(task.status.at, task_state(task)))
         }
         @if !task.status.err.is_empty() { p.refusal { (task.status.err) } }
-        @if let Some(waiting) = &task.waiting { p { "Waiting: " (waiting) } }
+        @if let Some(waiting) = &task.waiting { p { "Waiting: " (message(waiting)) } }
         @if task.restarts.count > 0 { p { "Previous attempts: " (task.restarts.count) } }
         (task_remarks(task, &ctx.state))
-        @if runs && ctx.role_for_task(task) >= ClientRole::Operator {
+        @if runs && ctx.role_for_task(task) >= shell::required_role() {
             p.buttons {
                 a.button href=(path(&["tasks", &task.id.to_string(), "shell"])) { "Open a shell" }
             }

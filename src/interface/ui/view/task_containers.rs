@@ -7,11 +7,11 @@ use swarmr_api_types::format::{familiar_image, word};
 use swarmr_api_types::load::ContainerUsage;
 use swarmr_api_types::task::{TaskContainerState, TaskContainerStatus};
 use swarmr_api_types::uri::encode;
-use swarmr_spec::remote::ClientRole;
 use swarmr_state::Task;
 
 use crate::context::ViewContext;
 use crate::parts::{Part, Tone, ago, head, path, state};
+use crate::shell;
 
 pub(super) fn part(ctx: &ViewContext, task: &Task) -> Option<Part> {
     let shown = swarmr_api_types::task::render(task, &ctx.state);
@@ -78,7 +78,7 @@ fn actions(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> M
     let name = encode(&container.name);
     let logs = format!("{}?of={id}&container={name}", path(&["logs"]));
     let can_exec = container.state == TaskContainerState::Running
-        && ctx.role_for_task(task) >= ClientRole::Operator;
+        && ctx.role_for_task(task) >= shell::required_role();
     html! {
         div.buttons {
             @if !container.container_id.is_empty() { a.button href=(logs) { "Logs" } }

@@ -5,8 +5,8 @@ use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::volume::{self, CopyStatus, Volume, VolumeCopy};
 
-use super::coverage;
 use super::protection::{backup_cell, replica_cell};
+use super::{backups, coverage};
 use crate::context::ViewContext;
 use crate::parts::{Part, RenderedView, count, node_link, paginate, service_link, volume_link};
 
@@ -32,13 +32,11 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
         }
         (pages)
     };
-    RenderedView::new(
-        "Volumes",
-        vec![
-            Part::section("list", &count(names.len(), "volume"), Some(body)),
-            coverage::render(ctx),
-        ],
-    )
+    let list = Part::section("list", &count(names.len(), "volume"), Some(body));
+    RenderedView {
+        tools: backups::button(ctx),
+        ..RenderedView::new("Volumes", vec![list, coverage::render(ctx)])
+    }
 }
 
 fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {

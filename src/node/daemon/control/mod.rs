@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use swarmr_api_types::planning::{DryRun, Explanation};
+use swarmr_api_types::planning::{DrainPlan, DryRun, Explanation};
 use swarmr_api_types::service::Assessment;
 use swarmr_control::compute;
 use swarmr_control::daemon::NodeRequestError;
@@ -309,6 +309,15 @@ impl Control for Daemon {
         service: (ServiceId, &str),
     ) -> Result<DryRun, Rejected> {
         swarmr_preview::dry_run(state, op, service, self.cluster_time(state))
+    }
+
+    fn rehearse_drain(
+        &self,
+        state: &State,
+        node: &swarmr_state::Node,
+        limit: Option<swarmr_spec::Nanos>,
+    ) -> Result<DrainPlan, Rejected> {
+        swarmr_preview::dry_run_drain(state, node, limit, self.cluster_time(state))
     }
 
     async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String> {

@@ -1,13 +1,13 @@
 //! Dry runs: applies a change to a copy of the state, and runs the planner on that copy until it
 //! converges. Nothing is proposed.
 //!
-//! The simulation assumes that every container starts or stops within a second, and reconciles no
-//! other service. Tasks that the service preempts do stop.
+//! The simulation assumes that every container stops, or starts and gets ready, within a second. It
+//! reconciles no other service. Tasks that the service preempts do stop.
 
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp, budget};
 use swarmr_state::command::{NewTask, TaskReport};
 use swarmr_state::objects::service::RolloutState;
-use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
+use swarmr_state::objects::task::{ContainerStatus, DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Change, Command, Op, Rejected, Reply, State, Task};
 
 use super::suggestions::name_of;
@@ -20,7 +20,7 @@ const TICK: Nanos = Nanos::from_secs(1);
 const STEPS_MAX: usize = 5_000;
 /// Maximum number of iterations, each of which runs the planner and advances the containers. It
 /// ends the simulation of a service that does not converge.
-const ROUNDS_MAX: usize = 20_000;
+pub(super) const ROUNDS_MAX: usize = 20_000;
 /// Number of task visits after which the result is truncated. Each run of the planner visits all of
 /// the service's tasks, so the steps alone would allow minutes of work for a large service.
 pub(super) const VISITS_MAX: usize = 10_000_000;
@@ -102,7 +102,7 @@ fn simulate(
             _ if acted => {}
             // Future scheduled runs are not part of the change.
             Some(_) if simulation.is_scheduled() => break,
-            Some(at) => simulation.now = at.max(simulation.now + Nanos(1)),
+            Some(at) => simulation.skip_to(at),
             None => break,
         }
     }
@@ -135,11 +135,15 @@ impl Simulation {
         }
     }
 
-    fn is_exhausted(&self) -> bool {
+    pub(super) fn skip_to(&mut self, at: Timestamp) {
+        self.now = at.max(self.now + Nanos(1));
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
         self.outcome.steps.len() >= STEPS_MAX || self.visits_left == 0
     }
 
-    fn is_scheduled(&self) -> bool {
+    pub(super) fn is_scheduled(&self) -> bool {
         let service = self.state.service(self.service);
         service.is_some_and(|service| service.spec.schedule().is_some())
     }
@@ -187,6 +191,9 @@ impl Simulation {
     /// changed.
     pub(super) fn advance_containers(&mut self) -> bool {
         let mut reports = Vec::new();
+        let service = self.state.service(self.service);
+        let rollout = service.and_then(|service| service.rollout.as_ref());
+        let is_rolling_out = rollout.is_some_and(|rollout| rollout.is_unfinished());
         let mut tasks: Vec<_> = self.state.tasks_of(self.service).collect();
         tasks.sort_by_key(|task| (task.slot, task.meta.created_at));
         tasks.extend(self.victims.drain(..).filter_map(|id| self.state.task(id)));
@@ -206,7 +213,10 @@ impl Simulation {
                 DesiredState::Running => TaskState::Running,
                 DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,
             };
-            if let Some(node) = task.node.filter(|_| next > task.status.state) {
+            let ready = ready_container(task, is_rolling_out);
+            let ready = ready.filter(|_| next == TaskState::Running);
+            let advances = next > task.status.state || ready.is_some();
+            if let Some(node) = task.node.filter(|_| advances) {
                 reports.push(TaskReport {
                     node,
                     task: task.id,
@@ -214,7 +224,7 @@ impl Simulation {
                     at: self.now,
                     message: String::new(),
                     err: String::new(),
-                    container: None,
+                    container: ready,
                 });
             }
         }
@@ -366,6 +376,23 @@ impl Simulation {
         self.outcome.waiting = waiting;
         self.outcome
     }
+}
+
+/// Returns the status with which a task that is on its way to readiness reports that it has arrived.
+/// A task that is running, and that no unfinished step has brought, is left as it is.
+fn ready_container(task: &Task, is_rolling_out: bool) -> Option<ContainerStatus> {
+    let is_starting = task.status.state < TaskState::Running
+        || task.in_move
+        || (task.in_rollout && is_rolling_out);
+    let container = task.status.container.as_deref();
+    let mut container = container
+        .filter(|_| is_starting && !task.is_ready())?
+        .clone();
+    let detail = container.detail.as_mut()?;
+    detail.sequence = detail.sequence.saturating_add(1);
+    detail.ready = true;
+    detail.reason.clear();
+    Some(container)
 }
 
 #[cfg(test)]

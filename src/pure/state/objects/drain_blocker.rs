@@ -49,7 +49,11 @@ impl fmt::Display for DrainBlocker {
                 f,
                 "waiting to leave its node: slot {slot} of its service is not running"
             ),
-            Self::Delay(until) => write!(f, "leaves its node at {until} at the earliest"),
+            Self::Delay(until) => write!(
+                f,
+                "leaves its node at {} at the earliest",
+                until.whole_seconds()
+            ),
             Self::Successor(task) => write!(f, "leaves its node once task {task} is running"),
             Self::Migration => f.write_str("stays on its node until the migration has finished"),
             Self::Last => f.write_str("stops once the other tasks have left its node"),

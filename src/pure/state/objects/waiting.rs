@@ -177,7 +177,7 @@ impl fmt::Display for Waiting {
             Self::NodeDown(Replacement::Ordered) => f.write_str(
                 "its node is down, and an ordered service replaces it only with --replace-after",
             ),
-            Self::RestartDelay(until) => write!(f, "restart delay until {until}"),
+            Self::RestartDelay(until) => write!(f, "restart delay until {}", until.whole_seconds()),
             Self::CrashLoop(crash_loop) => crash_loop.fmt(f),
             Self::Predecessor(task) => write!(f, "waiting for task {task} to stop"),
             Self::Fence(fence) => {

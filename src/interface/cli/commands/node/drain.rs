@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarmr_api_types::format::planning::format_drain_plan;
 use swarmr_api_types::node::{Drain, DrainingTask};
 use swarmr_client::api;
 use swarmr_spec::shell::quote;
@@ -12,6 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{Handover, change};
 use crate::commands::volume;
 use crate::connect::context::Context;
+use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
 use crate::progress::{Line, ProgressRenderer};
 
@@ -43,6 +45,9 @@ pub(crate) struct DrainArgs {
     /// First move the volumes that keep tasks on this node, and those tasks, to other nodes
     #[arg(long)]
     move_volumes: bool,
+    /// Show which tasks would move, stay and stop, without draining the node
+    #[arg(long, conflicts_with_all = ["wait", "move_volumes"])]
+    dry_run: bool,
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
@@ -59,6 +64,9 @@ impl DrainArgs {
 }
 
 pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
+    if args.dry_run {
+        return dry_run(context, args).await;
+    }
     let mut failures = Vec::new();
     let mut drained = Vec::new();
     for node in &args.nodes {
@@ -80,6 +88,18 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
         }
     }
     Failure::join(failures)
+}
+
+async fn dry_run(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
+    let [node] = args.nodes.as_slice() else {
+        return Err(Failure::new(Exit::Usage, "--dry-run takes only one node"));
+    };
+    let mut request = api::nodes::plan_drain(&context.node_name(node).await?);
+    if let Some(limit) = args.drain_timeout() {
+        request = request.query(&[("drainTimeout", &format!("{}ns", limit.0))]);
+    }
+    let plan = context.client.call(request).await?;
+    context.print(&SafeText::lines_of(format_drain_plan(&plan).lines()))
 }
 
 async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Failure> {

@@ -47,14 +47,19 @@ const PROTECTION_ALERT_KINDS: &[&Kind] = &[
     BACKUP_UNVERIFIED,
 ];
 
-/// Whether the alert's object was removed, or replaced by another of the same name.
+/// The alerts about tasks that ought to run.
+const TASK_ALERT_KINDS: &[&Kind] = &[TASKS_PENDING, TASKS_NOT_READY, CRASH_LOOP, SERVICE_FLAPPING];
+
+/// Whether the alert's object was removed, or replaced by another of the same name, or it is about the
+/// tasks of a service that was stopped or scaled to 0.
 pub(super) fn is_obsolete(state: &State, alert: &Alert) -> bool {
-    !existed(
-        state,
-        &alert.id,
-        &alert.about,
-        alert.raised_at.max(alert.since),
-    )
+    let wants_no_tasks = || {
+        let service = state.find_service_named(&alert.about);
+        service.is_some_and(|it| it.stopped || it.spec.replicas() == Some(0))
+    };
+    let since = alert.raised_at.max(alert.since);
+    !existed(state, &alert.id, &alert.about, since)
+        || (TASK_ALERT_KINDS.iter().any(|it| it.id == alert.id) && wants_no_tasks())
 }
 
 /// Returns whether the object named `about` exists and was created no later than `by`. Always true

@@ -3,7 +3,7 @@
 use swarmr_api_types::Event;
 use swarmr_api_types::route::filters;
 use swarmr_control::events::changes::{
-    ALERT, BUILD, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK,
+    ALERT, BUILD, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK, TRANSFER,
 };
 use swarmr_control::events::hub::Interest;
 use swarmr_http_server::error::ApiError;
@@ -13,13 +13,14 @@ use swarmr_spec::Timestamp;
 
 /// Event types that Docker does not have. Docker's clients may not understand them, so they are
 /// sent only if requested explicitly.
-const UNKNOWN_TO_DOCKER: [&str; 6] = [
+const UNKNOWN_TO_DOCKER: [&str; 7] = [
     ALERT,
     BUILD,
     NAMESPACE,
     NETWORK_POLICY,
     SELECTOR_SERVICE,
     TASK,
+    TRANSFER,
 ];
 /// A client's selection of events.
 #[derive(Debug, Clone)]

@@ -13,7 +13,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
-use swarmr_spec::namespace::NamespaceSpec;
+use swarmr_spec::namespace::{DEFAULT, NamespaceSpec};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
@@ -84,6 +84,13 @@ async fn perform<S: ObjectSpec>(
         }
         ObjectAction::Create => {
             let spec: S = decode(&req.body)?;
+            // `apply` takes the first write of the built-in namespace for its creation.
+            if S::KIND == ObjectKind::Namespace && spec.name() == DEFAULT {
+                let why = format!(
+                    "namespace {DEFAULT} is built in: change it with swarmr namespace update {DEFAULT}"
+                );
+                return Err(ApiError::new(StatusCode::CONFLICT, why));
+            }
             let state = api.read().await?;
             reply::json(StatusCode::CREATED, &write(api, &state, spec, None).await?)
         }

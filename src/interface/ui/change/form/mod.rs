@@ -28,13 +28,16 @@ use swarmr_state::{Service, State};
 use self::difference::Difference;
 use self::field::Field;
 use super::confirm::dry_run;
+use super::rehearsal::authorize_service;
 use crate::auth::UiUser;
 use crate::live::digest;
 use crate::parts::path;
 use crate::reply;
 
-/// The role that the API requires to create or update a service.
-pub(crate) const ROLE: ClientRole = ClientRole::Operator;
+/// Returns the role that the API requires to create or update a service.
+pub(crate) fn required_role() -> ClientRole {
+    api::services::create().required_role()
+}
 
 /// The user's input.
 struct Draft<'a> {
@@ -102,11 +105,11 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn role(&self, ui_user: &UiUser) -> ClientRole {
-        match self.service {
-            Some(service) => ui_user.role_for(service.name()),
-            None => ui_user.api_client.role(),
-        }
+    /// Checks that the user's role permits the request that applies the form.
+    fn authorize(&self, api: &InProcessClient) -> Result<(), Refusal> {
+        api.authorize_request(&Method::POST, &self.requests().0)?;
+        self.service
+            .map_or(Ok(()), |service| authorize_service(api, service.id))
     }
 
     fn text(&self, field: Field) -> String {
@@ -129,7 +132,33 @@ impl<'a> Draft<'a> {
                 errors.insert(field, error.to_string());
             }
         }
+        if errors.is_empty() {
+            errors = self.missing_resources(&spec);
+        }
         errors.is_empty().then_some(spec).ok_or(errors)
+    }
+
+    /// Returns an error for each empty field of a resource that the namespace has a quota on, and no
+    /// default for.
+    fn missing_resources(&self, spec: &ServiceSpec) -> BTreeMap<Field, String> {
+        let namespace = self.state.namespace(self.state.namespace_of(&spec.name));
+        let Some(namespace) = namespace else {
+            return BTreeMap::new();
+        };
+        let mut spec = spec.clone();
+        namespace.spec.apply_defaults(&mut spec);
+        let problems = namespace.spec.missing_resources(&spec).into_iter();
+        let errors = problems.filter_map(|problem| {
+            let field = match problem.field.strip_prefix("TaskTemplate.Resources.")? {
+                "Reservations.NanoCPUs" => Field::CpuReservation,
+                "Reservations.MemoryBytes" => Field::MemoryReservation,
+                "Limits.NanoCPUs" => Field::CpuLimit,
+                "Limits.MemoryBytes" => Field::MemoryLimit,
+                _ => return None,
+            };
+            Some((field, problem.allowed))
+        });
+        errors.collect()
     }
 
     /// Pins a new image to its digest, as the CLI does. Returns warnings, or why the form cannot be applied.
@@ -202,10 +231,9 @@ impl Outcome {
 pub(crate) fn show(ui_user: &UiUser, service: Option<&Service>) -> Response<Body> {
     let state = ui_user.api_client.state();
     let draft = Draft::read(&state, service, &Query::default());
-    if draft.role(ui_user) >= ROLE {
-        page::render(ui_user, &draft, &Outcome::default())
-    } else {
-        page::forbidden(ui_user, &draft)
+    match draft.authorize(&ui_user.api_client) {
+        Ok(()) => page::render(ui_user, &draft, &Outcome::default()),
+        Err(refusal) => page::forbidden(ui_user, &draft, &refusal),
     }
 }
 
@@ -218,8 +246,8 @@ pub(crate) async fn submit(
     let api = &ui_user.api_client;
     let state = ui_user.api_client.state();
     let draft = Draft::read(&state, service, form);
-    if draft.role(ui_user) < ROLE {
-        return page::forbidden(ui_user, &draft);
+    if let Err(refusal) = draft.authorize(api) {
+        return page::forbidden(ui_user, &draft, &refusal);
     }
     let mut outcome = Outcome::default();
     let mut spec = match draft.spec() {

@@ -3,16 +3,16 @@
 use hyper::Response;
 use maud::{Markup, html};
 use swarmr_api_types::format::{familiar_image, natural};
-use swarmr_http_server::Body;
+use swarmr_http_server::{Body, Refusal};
 
 use super::lists::label_routes;
-use super::{Difference, Draft, Field, Outcome, ROLE};
+use super::{Difference, Draft, Field, Outcome};
 use crate::auth::UiUser;
 use crate::change::confirm::planned_steps;
 use crate::credentials;
 use crate::layout::{self, Layout, naming_hint};
 use crate::live::digest;
-use crate::parts::{Tone, path, state};
+use crate::parts::{Tone, message, path, state};
 
 /// Maximum height of a text area, in lines.
 const MAX_ROWS: usize = 16;
@@ -26,8 +26,8 @@ fn title(draft: &Draft<'_>) -> String {
     }
 }
 
-pub(super) fn forbidden(ui_user: &UiUser, draft: &Draft<'_>) -> Response<Body> {
-    layout::forbidden(ui_user, &title(draft), draft.role(ui_user), ROLE)
+pub(super) fn forbidden(ui_user: &UiUser, draft: &Draft<'_>, refusal: &Refusal) -> Response<Body> {
+    layout::refused(ui_user, &title(draft), refusal)
 }
 
 pub(super) fn render(ui_user: &UiUser, draft: &Draft<'_>, outcome: &Outcome) -> Response<Body> {
@@ -181,7 +181,7 @@ fn preview(draft: &Draft<'_>, outcome: &Outcome) -> Markup {
         @for (field, error) in &outcome.errors {
             p.refusal role="alert" { a href={ "#" (field.name()) } { (field.label()) } ": " (error) }
         }
-        @if let Some(refusal) = &outcome.refusal { p.refusal role="alert" { (refusal.message) } }
+        @if let Some(refusal) = &outcome.refusal { p.refusal role="alert" { (message(&refusal.message)) } }
         @for warning in &outcome.warnings { p { (state(Tone::Busy, warning)) } }
         @match outcome.differences.as_deref() {
             None if outcome.errors.is_empty() => p.next { "Nothing changes until you have previewed and confirmed it." },

@@ -8,10 +8,17 @@ use std::str::FromStr;
 use anyhow::anyhow;
 use serde::Serialize;
 use swarmr_api_types::route::object::ObjectKind;
+use swarmr_control::references::resolve_selector_network;
+use swarmr_http_server::ApiError;
 use swarmr_spec::namespace::{NamespaceSpec, Quota};
 use swarmr_spec::network_policy::{NetworkPolicySpec, PolicyRule};
-use swarmr_spec::selector::{LabelSelector, SelectorServiceSpec};
-use swarmr_state::{State, Task};
+use swarmr_spec::parse::{bytes, cpus, exact_cpus, exact_size};
+use swarmr_spec::selector::{LabelSelector, SelectorPort, SelectorServiceSpec};
+use swarmr_spec::service::Resources;
+use swarmr_spec::validate::{
+    Problem, validate_namespace, validate_network_policy, validate_selector_service,
+};
+use swarmr_state::{Op, State, Task};
 
 /// The text of a policy's direction that allows nothing.
 const DENY: &str = "none";
@@ -27,6 +34,9 @@ pub(super) trait Editable: Clone + Default + Serialize + Send + Sync + 'static {
 
     /// Returns an object's spec and version.
     fn find(state: &State, name: &str) -> Option<(Self, u64)>;
+
+    /// Returns the operation that the API would propose for the spec.
+    fn operation(&self, state: &State, version: Option<u64>) -> Result<Op, ApiError>;
 
     /// Describes what the spec would select.
     fn preview(&self, state: &State) -> Option<String>;
@@ -52,6 +62,38 @@ pub(super) enum Input {
     Flag,
 }
 
+/// One of a namespace's default resources.
+#[derive(Debug, Clone, Copy)]
+enum Amount {
+    Cpus,
+    Memory,
+}
+
+impl Amount {
+    fn read(self, resources: Option<&Resources>) -> String {
+        let resources = resources.cloned().unwrap_or_default();
+        match self {
+            Self::Cpus if resources.nano_cpus > 0 => exact_cpus(resources.nano_cpus.unsigned_abs()),
+            Self::Memory if resources.memory_bytes > 0 => {
+                exact_size(resources.memory_bytes.unsigned_abs())
+            }
+            _ => String::new(),
+        }
+    }
+
+    fn write(self, resources: &mut Option<Resources>, text: &str) -> anyhow::Result<()> {
+        let amounts = resources.get_or_insert_default();
+        match (self, text) {
+            (Self::Cpus, "") => amounts.nano_cpus = 0,
+            (Self::Cpus, text) => amounts.nano_cpus = cpus(text)?,
+            (Self::Memory, "") => amounts.memory_bytes = 0,
+            (Self::Memory, text) => amounts.memory_bytes = bytes(text)?,
+        }
+        resources.take_if(|it| *it == Resources::default());
+        Ok(())
+    }
+}
+
 impl Editable for NamespaceSpec {
     const KIND: ObjectKind = ObjectKind::Namespace;
     const HAS_PREVIEW: bool = false;
@@ -73,6 +115,42 @@ impl Editable for NamespaceSpec {
             is_fixed: false,
             read: |it| it.quota.to_string().replace(',', "\n"),
             write: |it, text| set_quota(&mut it.quota, text),
+        },
+        Field {
+            name: "default-reserve-cpu",
+            label: "Default CPU reservation",
+            hint: "For containers that state none, such as 0.1; a quota on cpu refuses those that have neither",
+            input: Input::Line,
+            is_fixed: false,
+            read: |it| Amount::Cpus.read(it.default_reservations.as_ref()),
+            write: |it, text| Amount::Cpus.write(&mut it.default_reservations, text),
+        },
+        Field {
+            name: "default-reserve-memory",
+            label: "Default memory reservation",
+            hint: "For containers that state none, such as 64m; a quota on memory refuses those that have neither",
+            input: Input::Line,
+            is_fixed: false,
+            read: |it| Amount::Memory.read(it.default_reservations.as_ref()),
+            write: |it, text| Amount::Memory.write(&mut it.default_reservations, text),
+        },
+        Field {
+            name: "default-limit-cpu",
+            label: "Default CPU limit",
+            hint: "For containers that state none, such as 1",
+            input: Input::Line,
+            is_fixed: false,
+            read: |it| Amount::Cpus.read(it.default_limits.as_ref()),
+            write: |it, text| Amount::Cpus.write(&mut it.default_limits, text),
+        },
+        Field {
+            name: "default-limit-memory",
+            label: "Default memory limit",
+            hint: "For containers that state none, such as 512m",
+            input: Input::Line,
+            is_fixed: false,
+            read: |it| Amount::Memory.read(it.default_limits.as_ref()),
+            write: |it, text| Amount::Memory.write(&mut it.default_limits, text),
         },
         Field {
             name: "weight",
@@ -111,6 +189,12 @@ impl Editable for NamespaceSpec {
         state
             .namespace(name)
             .map(|it| (it.spec.clone(), it.meta.version))
+    }
+
+    fn operation(&self, _: &State, version: Option<u64>) -> Result<Op, ApiError> {
+        check::<Self>(validate_namespace(self))?;
+        let spec = Box::new(self.clone());
+        Ok(Op::WriteNamespace { version, spec })
     }
 
     fn preview(&self, _: &State) -> Option<String> {
@@ -181,17 +265,31 @@ impl Editable for SelectorServiceSpec {
         found.map(|it| (it.spec.clone(), it.meta.version))
     }
 
+    fn operation(&self, state: &State, version: Option<u64>) -> Result<Op, ApiError> {
+        check::<Self>(validate_selector_service(self))?;
+        let mut spec = Box::new(self.clone());
+        resolve_selector_network(&mut spec, state)?;
+        Ok(Op::WriteSelectorService { version, spec })
+    }
+
     fn preview(&self, state: &State) -> Option<String> {
         let network = state.find_network(&self.network).ok().map(|it| it.id);
         let is_member = |task: &Task| {
             let mut networks = task.attachments.iter();
-            task.is_serving() && networks.any(|it| Some(it.network) == network)
+            let service = state.service(task.service);
+            let spec = service.and_then(|service| service.spec_at(task.spec_version));
+            let has = |port: &SelectorPort| {
+                spec.is_some_and(|it| it.resolve_port(&port.target(), port.protocol).is_some())
+            };
+            task.is_serving()
+                && networks.any(|it| Some(it.network) == network)
+                && (self.ports.is_empty() || self.ports.iter().any(has))
         };
         Some(
             match selected(state, &self.name, &self.selector, is_member) {
                 Some(services) => format!("Connections will go to the ready tasks of {services}."),
                 None => {
-                    "No ready task on the network matches, so connections will fail.".to_owned()
+                    "No ready task on the network matches and has one of the ports, so connections will fail.".to_owned()
                 }
             },
         )
@@ -249,6 +347,12 @@ impl Editable for NetworkPolicySpec {
         found.map(|it| (it.spec.clone(), it.meta.version))
     }
 
+    fn operation(&self, _: &State, version: Option<u64>) -> Result<Op, ApiError> {
+        check::<Self>(validate_network_policy(self))?;
+        let spec = Box::new(self.clone());
+        Ok(Op::WriteNetworkPolicy { version, spec })
+    }
+
     fn preview(&self, state: &State) -> Option<String> {
         Some(
             match selected(state, &self.name, &self.selector, Task::is_wanted) {
@@ -256,6 +360,14 @@ impl Editable for NetworkPolicySpec {
                 None => "It matches none of the current tasks.".to_owned(),
             },
         )
+    }
+}
+
+fn check<S: Editable>(problems: Vec<Problem>) -> Result<(), ApiError> {
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(ApiError::invalid(S::KIND.noun(), problems))
     }
 }
 

@@ -1,7 +1,8 @@
 //! The forms that create and edit namespaces, selector services and network policies.
 //!
 //! An edit writes only the changed fields into the current spec, and applies only to the version of
-//! the object that the form showed.
+//! the object that the form showed. After a conflict, the form shows the current version with the
+//! user's edits.
 
 mod fields;
 
@@ -20,16 +21,14 @@ use swarmr_spec::selector::SelectorServiceSpec;
 use self::fields::{Editable, Field, Input};
 use crate::auth::UiUser;
 use crate::context::ViewContext;
-use crate::layout::{Layout, naming_hint};
-use crate::parts::{not_found, path};
+use crate::layout::{Layout, forbidden, naming_hint};
+use crate::live::digest;
+use crate::parts::{message, not_found, path};
 use crate::reply;
 
 /// Returns the role that the API requires to write an object.
-const fn required_role(kind: ObjectKind) -> ClientRole {
-    match kind {
-        ObjectKind::Namespace => ClientRole::Admin,
-        ObjectKind::SelectorService | ObjectKind::NetworkPolicy => ClientRole::Operator,
-    }
+fn required_role(kind: ObjectKind) -> ClientRole {
+    api::objects::create(kind.path()).required_role()
 }
 
 pub(crate) fn create_button(ctx: &ViewContext, kind: ObjectKind) -> Markup {
@@ -74,6 +73,8 @@ struct Draft<'a, S> {
     name: Option<&'a str>,
     version: String,
     base: S,
+    /// The fields that the user has edited, and someone else has changed too, by their labels.
+    conflicts: Vec<&'static str>,
     /// The text of the fields that differ from `base`, by their names.
     edited: BTreeMap<&'static str, String>,
     errors: BTreeMap<&'static str, String>,
@@ -96,6 +97,7 @@ async fn handle<S: Editable>(
         name,
         version: version.to_string(),
         base,
+        conflicts: Vec::new(),
         edited: BTreeMap::new(),
         errors: BTreeMap::new(),
         preview: None,
@@ -106,10 +108,7 @@ async fn handle<S: Editable>(
         None => ui_user.api_client.role(),
     };
     if role < required_role(S::KIND) {
-        let body = html! {
-            p.refusal role="alert" { "Your role is " (role) ", but this requires the " (required_role(S::KIND)) " role." }
-        };
-        return Layout::of(ui_user, &draft.title()).answer(StatusCode::FORBIDDEN, body);
+        return forbidden(ui_user, &draft.title(), role, required_role(S::KIND));
     }
     if let Some(form) = submitted
         && let Some(spec) = draft.read(form)
@@ -126,9 +125,15 @@ async fn handle<S: Editable>(
                 Err(refusal) => draft.refusal = Some(refusal),
             }
         } else {
-            draft.preview = spec.preview(&state);
+            let op = spec.operation(&state, name.map(|_| version));
+            let op = op.map_err(Refusal::from);
+            match op.and_then(|op| ui_user.api_client.try_out(&op)) {
+                Ok(()) => draft.preview = spec.preview(&state),
+                Err(refusal) => draft.refusal = Some(refusal),
+            }
         }
     }
+    draft.rebase(version);
     let status = match &draft.refusal {
         Some(refusal) => refusal.status,
         None if !draft.errors.is_empty() => StatusCode::BAD_REQUEST,
@@ -155,8 +160,14 @@ impl<S: Editable> Draft<'_, S> {
                 .get(field.name)
                 .unwrap_or_default()
                 .replace("\r\n", "\n");
-            if text == (field.read)(&self.base) {
+            let current = (field.read)(&self.base);
+            let original = form.get(&original_name(field));
+            let original: Option<u64> = original.and_then(|it| it.parse().ok());
+            if text == current || original == Some(digest(&text)) {
                 continue;
+            }
+            if original.is_some_and(|original| original != digest(&current)) {
+                self.conflicts.push(field.label);
             }
             if let Err(error) = (field.write)(&mut spec, text.trim()) {
                 self.errors.insert(field.name, error.to_string());
@@ -164,6 +175,28 @@ impl<S: Editable> Draft<'_, S> {
             self.edited.insert(field.name, text);
         }
         self.errors.is_empty().then_some(spec)
+    }
+
+    /// Moves the form to the object's current version, and says so if it showed an earlier one.
+    fn rebase(&mut self, current: u64) {
+        let current = current.to_string();
+        if self.name.is_none() || self.version == current {
+            return;
+        }
+        self.version = current;
+        let mut message = format!(
+            "Nothing was applied, because someone else has changed this {} since you opened the form. \
+             The form now has their changes and your edits.",
+            S::KIND.noun()
+        );
+        if !self.conflicts.is_empty() {
+            message += " Your input would replace their change of: ";
+            message += &self.conflicts.join(", ");
+        }
+        self.refusal = Some(Refusal {
+            status: StatusCode::CONFLICT,
+            message,
+        });
     }
 
     fn request(&self) -> String {
@@ -195,7 +228,7 @@ impl<S: Editable> Draft<'_, S> {
                 input type="hidden" name="token" value=(ui_user.token);
                 input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
                 input type="hidden" name="version" value=(self.version);
-                @if let Some(refusal) = &self.refusal { p.refusal role="alert" { (refusal.message) } }
+                @if let Some(refusal) = &self.refusal { p.refusal role="alert" { (message(&refusal.message)) } }
                 @for field in self.fields() { (self.input(field)) }
                 @if let Some(preview) = &self.preview { p role="status" { (preview) } }
                 // The first button is the one that the Enter key presses.
@@ -238,6 +271,9 @@ impl<S: Editable> Draft<'_, S> {
                             spellcheck="false" aria-invalid=[invalid] aria-describedby=(note);
                     }
                 }
+                @if self.name.is_some() {
+                    input type="hidden" name=(original_name(field)) value=(digest(&(field.read)(&self.base)));
+                }
                 div id=(note) {
                     @if let Some(error) = error { p.refusal role="alert" { (error) } }
                     p.hint { (field.hint) }
@@ -245,4 +281,9 @@ impl<S: Editable> Draft<'_, S> {
             }
         }
     }
+}
+
+/// Returns the name of the hidden field with the hash of the text that a field had in the object.
+fn original_name<S>(field: &Field<S>) -> String {
+    format!("original-{}", field.name)
 }

@@ -19,8 +19,8 @@ use swarmr_state::{Alert, Service};
 use super::failure_points::failure_points;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, count, facts, links, node_link, path, service_link, short_list,
-    state, volume_link,
+    Part, RenderedView, Tone, ago, count, facts, links, message, node_link, path, service_link,
+    short_list, state, volume_link,
 };
 
 /// IDs of the alerts about tasks that are not running.
@@ -75,9 +75,8 @@ fn sentence(report: &StatusReport, active_alerts: usize) -> (Tone, String) {
 
 /// Describes how many more manager failures the cluster tolerates.
 fn fault_tolerance(consensus: &Consensus) -> String {
-    let voters = consensus.voters.len();
-    let reachable = voters.saturating_sub(consensus.unreachable.len());
-    match reachable.checked_sub(consensus.quorum()) {
+    let spare = consensus.reachable_voters().checked_sub(consensus.quorum());
+    match spare.filter(|_| consensus.has_quorum()) {
         None => "quorum lost, no changes are possible".to_owned(),
         Some(0) => "cannot tolerate a manager failure".to_owned(),
         Some(spare) => format!("tolerates {}", count(spare, "manager failure")),
@@ -99,7 +98,7 @@ fn health(ctx: &ViewContext) -> Part {
         .count();
     let managers = html! {
         (count(ctx.consensus.voters.len(), "manager"))
-        @if let Some(leader) = &report.leader { ", leader " (leader) }
+        @if let Some(leader) = report.leader.as_ref().filter(|_| !ctx.is_stale()) { ", leader " (leader) }
         "; " (fault_tolerance(&ctx.consensus))
     };
     let nodes = html! {
@@ -142,9 +141,9 @@ fn problems(ctx: &ViewContext, waiting: &[&Alert]) -> Part {
         html! {
             @match alert {
                 Some(alert) => (alert_line(ctx, Tone::Bad, alert)),
-                None => (state(Tone::Bad, &problem.what)),
+                None => span.state.bad { (message(&problem.what)) },
             }
-            @if !problem.next.is_empty() { p.next { (problem.next) } }
+            @if !problem.next.is_empty() { p.next { (message(&problem.next)) } }
         }
     });
     Part::section("problems", "Problems", problem)
@@ -167,7 +166,7 @@ fn alerts(ctx: &ViewContext) -> Part {
             (alert_line(ctx, tone, alert))
             p.next {
                 (capitalised(stored.severity.word())) ", since " (ago(stored.since, ctx.now))
-                @if !alert.next.is_empty() { ": " (alert.next) }
+                @if !alert.next.is_empty() { ": " (message(&alert.next)) }
             }
             @if WAITING.contains(&alert.id.as_str()) { (reasons_link()) }
         }
@@ -195,8 +194,8 @@ fn alert_line(ctx: &ViewContext, tone: Tone, alert: &Alert) -> Markup {
     html! {
         span.state.(tone.class()) {
             @match around {
-                Some((before, after)) if !link.0.is_empty() => { (before) " " (link) " " (after) }
-                _ => { (alert.what) " " (link) }
+                Some((before, after)) if !link.0.is_empty() => { (message(&before)) " " (link) " " (message(&after)) }
+                _ => { (message(&alert.what)) " " (link) }
             }
         }
     }
@@ -293,6 +292,6 @@ fn warnings(ctx: &ViewContext) -> Part {
         .collect();
     let warnings = ctx.data.report.warnings.iter();
     let warnings: Vec<&String> = warnings.filter(|it| !alerts.contains(*it)).collect();
-    let warnings = short_list(&warnings, |warning| html! { (warning) });
+    let warnings = short_list(&warnings, message);
     Part::section("warnings", "Warnings", warnings)
 }

@@ -36,7 +36,7 @@ fn init_container(init: &InitContainer) -> Markup {
         h3 { (init.name) " (init)" }
         (facts(&[
             ("Image", html! { (familiar_image(&init.image)) }),
-            ("Command", html! { (command) }),
+            ("Command", credentials::command(&command)),
             ("User", html! { (init.user) }),
             ("Environment", credentials::lines(init.env.iter())),
         ]))
@@ -67,12 +67,12 @@ fn container(container: ContainerRef<'_>) -> Markup {
         h3 { (container.name) @if is_other { " (" (word(&container.role)) ")" } }
         (facts(&[
             ("Image", html! { (familiar_image(&spec.image)) }),
-            ("Command", html! { (command) }),
-            ("Startup probe", joined(&options.startup_probe)),
-            ("Readiness probe", joined(&options.readiness_probe)),
-            ("Liveness probe", joined(&options.liveness_probe)),
-            ("After start", joined(&options.post_start)),
-            ("Before stop", joined(&options.pre_stop)),
+            ("Command", credentials::command(&command)),
+            ("Startup probe", actions(options.startup_probe.as_slice())),
+            ("Readiness probe", actions(options.readiness_probe.as_slice())),
+            ("Liveness probe", actions(options.liveness_probe.as_slice())),
+            ("After start", actions(&options.post_start)),
+            ("Before stop", actions(&options.pre_stop)),
             ("Environment", credentials::lines(spec.env.iter().filter(|_| is_other))),
             ("Variables", credentials::lines(variables)),
             ("Task volumes", joined(mounts)),
@@ -81,6 +81,11 @@ fn container(container: ContainerRef<'_>) -> Markup {
             ("Limits", html! { @if let Some(it) = resources { (amounts(it.limits.clone())) } }),
         ]))
     }
+}
+
+fn actions(actions: &[impl ToString]) -> Markup {
+    let texts: Vec<String> = actions.iter().map(ToString::to_string).collect();
+    credentials::command(&texts.join(", "))
 }
 
 fn variable(Variable { name, value }: &Variable) -> String {

@@ -28,7 +28,7 @@ use super::{jobs, load, routes, scaling};
 use crate::change::{Removal, ServiceChange, button, buttons, edit_button};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, facts, links, logs_path, namespace_link, network_link,
+    Part, RenderedView, Tone, ago, facts, links, logs_path, message, namespace_link, network_link,
     node_link, paginate, path, short_digests, short_list, stack_path, state, task_link,
     task_remarks, task_state, unbroken,
 };
@@ -73,6 +73,7 @@ fn actions(ctx: &ViewContext, service: &Service) -> Part {
         @if let Some(workload) = workload {
             p.next { "This is the Kubernetes " (workload.kind) " " (workload.name) ". Edit or delete it with kubectl or Helm." }
         }
+        @if let Some(why) = ctx.data.reserved.get(service.name()) { p.next { "You cannot change it: " (message(why)) } }
         p.buttons {
             @if workload.is_none() { (edit_button(role, service.name())) }
             a.button href=(logs_path(service.name())) { "Logs" }
@@ -202,7 +203,8 @@ fn slots(ctx: &ViewContext, service: &Service) -> Part {
     }
     let mut slots: Vec<Vec<&Task>> = slots.into_values().collect();
     for tasks in &mut slots {
-        tasks.sort_by_key(|task| Reverse(task.meta.created_at));
+        // After a rollback, the task that the slot keeps is older than the one that failed.
+        tasks.sort_by_key(|task| Reverse((task.is_wanted(), task.meta.created_at)));
     }
     if service.job.is_some() {
         // Show a job's newest run first.
@@ -246,7 +248,7 @@ fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
             th scope="row" { (task_link(newest, &name)) }
             td {
                 (attempt(ctx, newest))
-                @if let Some(waiting) = &newest.waiting { p.next { (waiting) } }
+                @if let Some(waiting) = &newest.waiting { p.next { (message(waiting)) } }
                 (task_remarks(newest, &ctx.state))
             }
             td { (place(ctx, newest)) }

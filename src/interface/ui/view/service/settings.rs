@@ -82,7 +82,7 @@ pub(super) fn health_check(spec: &ServiceSpec) -> Part {
         @match check.test.split_first() {
             None => p.next { "The image's own check, if it has one." },
             Some((kind, _)) if kind == "NONE" => p.next { "Disabled." },
-            Some((_, command)) => pre tabindex="0" { (command.join(" ")) },
+            Some((_, command)) => div.listing.line tabindex="0" { (credentials::command(&command.join(" "))) },
         }
         @if timing.iter().any(|(_, value)| !value.0.is_empty()) { (facts(&timing)) }
     };

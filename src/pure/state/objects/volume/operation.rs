@@ -395,6 +395,15 @@ impl State {
             .or_else(|| self.ended_operations.get(&id))
     }
 
+    /// Returns the operations that have ended since an earlier state.
+    pub fn operations_ended_since<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = &'a Arc<VolumeOperation>> {
+        let ended = self.ended_operations.values();
+        ended.filter(|it| !previous.ended_operations.contains_key(&it.id))
+    }
+
     /// Returns what a change requests, or what the operation that it is about was requested to do.
     pub fn changed_operation<'a>(
         &'a self,
