@@ -805,6 +805,10 @@ fn volume_stream_format_is_compatible_with_releases() {
             snapshot_at: Timestamp(1_000),
         },
         ArchiveMessage::StripComponents(1),
+        ArchiveMessage::UndoRestore {
+            volume: text("rows"),
+            keep_as: text("0123456789ab"),
+        },
         ArchiveMessage::MeasureSnapshot {
             volumes: vec![text("rows")],
         },

@@ -27,6 +27,9 @@ pub struct Operation {
     pub volumes: Vec<OperationVolume>,
     pub requested_at: Timestamp,
     pub phase: OperationPhase,
+    /// Whether a release of its stacks would be refused now.
+    #[serde(skip_serializing_if = "is_default")]
+    pub blocks_deployments: bool,
     /// What it does or waits for.
     #[serde(skip_serializing_if = "is_default")]
     pub message: String,
@@ -223,6 +226,7 @@ pub fn render(operation: &VolumeOperation, state: &State, now: Timestamp) -> Ope
             volume::OperationPhase::Starting => OperationPhase::Starting,
             volume::OperationPhase::Ended => OperationPhase::Ended,
         },
+        blocks_deployments: operation.blocks_releases(),
         error: operation.error.clone().unwrap_or_default(),
         failure: operation.failure.clone(),
         warnings: requested.chain(&operation.warnings).cloned().collect(),

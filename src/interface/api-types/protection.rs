@@ -286,6 +286,9 @@ pub struct BackupRestore {
     /// Restores even if the volume is not empty.
     #[serde(skip_serializing_if = "is_default")]
     pub force: bool,
+    /// Restores even if a task writes to other volumes too, which keep their present data.
+    #[serde(skip_serializing_if = "is_default")]
+    pub only: bool,
 }
 
 /// A line of a restore's response. The last one is `Restored` or `Failed`.

@@ -17,4 +17,7 @@ pub struct VolumeRestored {
     pub node_id: NodeId,
     pub hostname: String,
     pub warnings: Vec<String>,
+    /// The operation that now starts the services. From format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }

@@ -14,10 +14,10 @@ use crate::request::caller::Caller;
 use crate::request::traces::Tracer;
 use crate::request::{RequestContext, access, audit_queue, denials};
 use crate::status::alerts;
-use crate::{backups, certificates, drills, one_off, webhooks};
+use crate::{backups, certificates, drills, one_off, operations, webhooks};
 
 /// Starts the event hub, alert evaluation, webhook delivery, the certificate issuer, the leader's
-/// part in backups and the queues of the audit log on `tasks`, until `shutdown`. Call it once per
+/// part in backups and restores, and the queues of the audit log on `tasks`, until `shutdown`. Call it once per
 /// daemon, and give each front end a clone of the result, whose caller is a local administrator.
 pub fn start(
     control: Arc<dyn Control>,
@@ -74,6 +74,7 @@ pub fn start(
         access_log: Arc::new(access::AccessLog::new(accesses)),
         restricted: Arc::default(),
     };
+    tasks.spawn_critical(operations::follow(context.clone()));
     tasks.spawn_critical(webhooks::follow(context.clone()));
     context
 }

@@ -35,7 +35,7 @@ pub(crate) fn confirm(
         p {
             "The backup replaces all content of the volume"
             @if !request.node.is_empty() { " on node " (request.node) }
-            ", including what was written since. Leaving this page during the download cancels it."
+            ", including what was written since. It goes on if you leave this page."
         }
         @if !services.is_empty() {
             p { "After the download, these services stop and start again: " (links(services.iter().map(String::as_str), "services")) }

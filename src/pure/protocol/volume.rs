@@ -203,6 +203,12 @@ pub enum ArchiveMessage {
     },
     /// May precede the first `Data` of a restore: the number of folders to remove from each path.
     StripComponents(u32),
+    /// Swaps back what a restore has replaced and kept as `keep_as`, if anything. The node then sends
+    /// `Ready` and `End`.
+    UndoRestore {
+        volume: String,
+        keep_as: String,
+    },
 }
 
 /// What a node does with a capture.

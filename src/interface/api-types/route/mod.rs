@@ -185,6 +185,10 @@ pub enum Route {
     VolumeBackupList(String),
     VolumeBackupRun(String),
     VolumeRestoreBackup(String),
+    VolumeOperationList,
+    VolumeOperationCreate,
+    VolumeOperationInspect(String),
+    VolumeOperationCancel(String),
     ServiceExplain(String),
     /// `None` for a service that does not exist yet.
     ServicePlan(Option<String>),
@@ -246,6 +250,8 @@ impl Route {
                 | Self::MaintenanceBegin(_)
                 | Self::MaintenanceEnd(_)
                 | Self::VolumeFailover(_)
+                | Self::VolumeOperationCreate
+                | Self::VolumeOperationCancel(_)
                 | Self::VolumeBackupRun(_)
                 | Self::DestinationCreate
                 | Self::DestinationUpdate(_)
@@ -293,6 +299,8 @@ impl Route {
                 | Self::DeletedVolumeList
                 | Self::Coverage
                 | Self::VolumeInspect(_)
+                | Self::VolumeOperationList
+                | Self::VolumeOperationInspect(_)
                 | Self::VolumeBackupList(_)
                 | Self::DestinationList
                 | Self::ClusterBackupList(_)

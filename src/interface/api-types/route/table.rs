@@ -696,6 +696,7 @@ fn volumes() -> Vec<Endpoint> {
                 .text("node", "The node to restore on. By default the one that the volume is bound to.")
                 .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
                 .flag("force", "Restore even if the volume is not empty.")
+                .flag("only", "Restores it even if a task writes to other volumes too.")
                 .number("strip-components", "Removes this many folders from each path. Required if the archive has one top folder and no entry for its root.")
                 .accepts_file()
                 .returns::<VolumeRestored>()),
@@ -708,6 +709,20 @@ fn volumes() -> Vec<Endpoint> {
                 .text("id", "Only this deleted volume. By default, all of this name.")
                 .text("node", "Only those on this node.")
                 .status(StatusCode::NO_CONTENT)),
+        get("/swarmr/v1/volume-operations", Viewer).namespaced().to(|_| Route::VolumeOperationList,
+            || summary("Lists the restores, moves, failovers and stopping backups that are in progress or have ended recently, newest first.")
+                .text("stack", "Only those of this stack.")
+                .flag("active", "Only those in progress.")
+                .returns::<Vec<crate::operation::Operation>>()),
+        post("/swarmr/v1/volume-operations", Operator).check(BodyCheck::Proposal).namespaced().to(|_| Route::VolumeOperationCreate,
+            || summary("Starts an operation, which the cluster finishes. Returns null if there is nothing to do.")
+                .accepts::<crate::operation::OperationCreate>()
+                .returns::<Option<crate::operation::Operation>>()),
+        get("/swarmr/v1/volume-operations/{}", Viewer).namespaced().to(|it| Route::VolumeOperationInspect(it.name()),
+            || summary("Returns an operation. It has succeeded if its Phase is ended and it has no Error.")
+                .returns::<crate::operation::Operation>()),
+        post("/swarmr/v1/volume-operations/{}/cancel", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeOperationCancel(it.name()),
+            || summary("Cancels an operation. The services that it has stopped start again.")),
         get("/swarmr/v1/coverage", Viewer).namespaced().to(|_| Route::Coverage,
             || summary("Lists the places that tasks write to, with their last backups and replicas.")
                 .flag("images", "Also lists the images that no registry has, for which the nodes are asked.")

@@ -1,21 +1,22 @@
 //! Records an operation, after every refusal that can be known before anything changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarmr_api_types::operation::{Operation, render};
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::{Nanos, NodeId};
 use swarmr_state::objects::volume::{
-    Members, OperationChange, OperationPhase, OperationRelease, OperationSpec, Restore,
-    RestoreSource, VolumeAction, VolumeOperation, Work,
+    Members, OperationChange, OperationPhase, OperationRelease, Restore, RestoreSource,
+    VolumeAction, VolumeOperation, VolumeRestore, Work,
 };
 use swarmr_state::{Op, Reply, State};
 
 use crate::request::{RequestContext, RequestError};
 use crate::snapshots;
 use crate::volumes::change;
-use crate::volumes::transfer::NodeStream;
-use crate::volumes::users::{is_stopping, pods_to_delete, services_to_stop};
+use crate::volumes::transfer::{NodeStream, keeps_replaced};
+use crate::volumes::users::{check_jobs, check_pods, is_stopping};
 
 /// The request for an operation. Its maker has authorized the source of a restore, and has checked the
 /// release with [`RequestContext::check_release`].
@@ -47,11 +48,20 @@ impl OperationRequest {
 /// Authorizes, checks and records an operation, and returns its ID. If the same one is in progress, that is
 /// its ID.
 pub async fn begin(api: &RequestContext, request: OperationRequest) -> Result<u64, RequestError> {
-    let id = propose(api, request, None).await?;
+    begin_on(api, request, None).await
+}
+
+/// `manager` does the work in place of the leader.
+pub(super) async fn begin_on(
+    api: &RequestContext,
+    request: OperationRequest,
+    manager: Option<NodeId>,
+) -> Result<u64, RequestError> {
+    let id = propose(api, request, manager).await?;
     id.ok_or_else(|| RequestError::Conflict("the volume is on that node already".to_owned()))
 }
 
-/// Returns `None` if there is nothing to do. `manager` does the work in place of the leader.
+/// Returns `None` if there is nothing to do.
 pub(super) async fn propose(
     api: &RequestContext,
     mut request: OperationRequest,
@@ -106,16 +116,11 @@ fn request_op(
     request: &OperationRequest,
     manager: Option<NodeId>,
 ) -> Op {
-    let spec = OperationSpec {
-        author: api.caller.name(),
-        work: request.work.clone(),
-        stacks: match &request.stack {
-            Some(stack) => [stack.clone()].into(),
-            None => state.operation_stacks(&request.work),
-        },
-        manager,
-        timeout: request.timeout,
-    };
+    let mut spec = state.operation_spec(api.caller.name(), request.work.clone());
+    if let Some(stack) = &request.stack {
+        spec.stacks = [stack.clone()].into();
+    }
+    (spec.manager, spec.timeout) = (manager, request.timeout);
     let members = match spec.work {
         Work::Failover { .. } => state.operation_members(&spec, api.control.cluster_time(state)),
         _ => Members::default(),
@@ -150,10 +155,24 @@ fn repeated(state: &State, request: &OperationRequest) -> Option<u64> {
 fn check_users(state: &State, work: &Work) -> Result<(), String> {
     let waits_for_jobs = work.restore().is_some_and(|it| it.stops_stacks);
     for (name, node) in work.copies().into_iter().filter(|_| !work.changes_node()) {
-        pods_to_delete(state, name, node).map_err(|it| it.to_string())?;
+        check_pods(state, name, node).map_err(|it| it.to_string())?;
         if !waits_for_jobs && !state.is_volume_lost(name) {
-            services_to_stop(state, name, node).map_err(|it| it.to_string())?;
+            check_jobs(state, name, node).map_err(|it| it.to_string())?;
         }
+    }
+    Ok(())
+}
+
+/// Refuses before the copy what would be refused after it.
+pub(super) fn check_placement(
+    api: &RequestContext,
+    state: &State,
+    volume: &VolumeRestore,
+) -> Result<(), RequestError> {
+    let (name, node) = (&volume.volume, volume.node);
+    api.try_out(state, &change(name, volume.action()))?;
+    if state.is_volume_lost(name) && state.volume_node(name) != Some(node) {
+        api.try_out(state, &change(name, VolumeAction::Bind { node }))?;
     }
     Ok(())
 }
@@ -165,11 +184,17 @@ async fn check_restore(
     stop: bool,
 ) -> Result<(), RequestError> {
     for volume in &restore.volumes {
+        check_placement(api, state, volume)?;
         let name = &volume.volume;
-        let node = volume.node;
-        api.try_out(state, &change(name, volume.action()))?;
-        if state.is_volume_lost(name) && state.volume_node(name) != Some(node) {
-            api.try_out(state, &change(name, VolumeAction::Bind { node }))?;
+        if restore.volumes.len() > 1
+            && !keeps_replaced(state, volume.node)
+            && !state.is_volume_lost(name)
+        {
+            return Err(RequestError::Conflict(format!(
+                "node {} cannot restore volume {name} together with others until it is upgraded; stop their \
+                 services, and restore each volume by itself",
+                state.volume_host(name, volume.node)
+            )));
         }
     }
     // Only a node knows whether its volume is empty, and which containers mount it. It checks that before
@@ -182,9 +207,8 @@ async fn check_restore(
             force: restore.force,
             keep_as: None,
         };
-        let mut stream = NodeStream::connect(api, name, volume.node).await?;
-        stream.send(&request).await?;
-        stream.ready().await?;
+        let (stream, _) =
+            NodeStream::open(api, name, volume.node, &request, Duration::ZERO).await?;
         stream.abort().await;
     }
     Ok(())

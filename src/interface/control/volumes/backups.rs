@@ -1,36 +1,36 @@
-//! Lists a volume's backups at a destination, and begins to restore one.
-//!
-//! The volume's node downloads the backup itself. The rest of a restore is that of an archive.
+//! Lists a volume's backups at a destination, and chooses those that a restore means.
+
+use std::collections::BTreeSet;
 
 use swarmr_api_types::destination::StoredBackup;
-use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
-use swarmr_protocol::volume::ArchiveMessage;
+use swarmr_api_types::protection::BackupRestore;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::shell::quote;
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::State;
-use swarmr_state::objects::protection::{Destination, ProtectionChange, RestoredBackup};
-use swarmr_state::objects::volume::VolumeAction;
+use swarmr_state::objects::protection::Destination;
+use swarmr_state::objects::volume::{RestoreSource, VolumeAction, VolumeRestore};
 
 use super::locate::{check_name, restore_node};
 use super::siblings::check_siblings;
-use super::transfer::ArchiveTransfer;
-use super::users::is_stopping;
-use super::{change, operation, refused};
+use super::{change, refused};
 use crate::backups::{BackupError, Selector, VolumeRepository};
 use crate::destinations::{self, render_backup};
 use crate::request::{RequestContext, RequestError};
 
-/// A restore whose node has begun to download.
-#[derive(Debug)]
-pub struct StartedRestore {
-    pub transfer: ArchiveTransfer,
-    /// The first event for the client.
-    pub started: RestoreEvent,
-    /// The backup for [`record_restore`], unless it is of another volume.
-    pub own_backup: Option<RestoredBackup>,
+/// Maximum number of volumes that one request names.
+const VOLUMES_MAX: usize = 256;
+
+/// The backups that a restore means, in the order of its volumes.
+#[derive(Debug, Default)]
+pub struct ChosenBackups {
+    pub volumes: Vec<VolumeRestore>,
+    pub backups: Vec<StoredBackup>,
     pub warnings: Vec<String>,
 }
+
+/// A backup, with warnings about its choice.
+type Choice = (swarmr_restic::StoredBackup, Vec<String>);
 
 /// Lists a volume's backups. An empty `destination` is the volume's own.
 pub async fn list(
@@ -109,94 +109,110 @@ fn choose_destination<'a>(
     }
 }
 
-/// Chooses the backup and the node, and has the node download it.
-pub async fn begin_restore(
+/// Chooses each volume's backup and node. The backups are of one instant, unless all volumes are lost.
+pub async fn choose(
     api: &RequestContext,
-    name: &str,
+    names: &[String],
     request: &BackupRestore,
     selector: Selector<'_>,
-) -> Result<StartedRestore, RequestError> {
-    let source = non_empty(&request.source).unwrap_or(name);
-    for volume in [name, source] {
-        check_name(volume)?;
-        api.check_policy(|it| it.change_volume(volume)).await?;
+) -> Result<ChosenBackups, RequestError> {
+    let other_source = non_empty(&request.source);
+    let most = other_source.map_or(VOLUMES_MAX, |_| 1);
+    if !(1..=most).contains(&names.len()) || BTreeSet::from_iter(names).len() < names.len() {
+        return Err(RequestError::Invalid(format!(
+            "invalid restore: expected 1 to {VOLUMES_MAX} different volumes, and only one with --source"
+        )));
     }
-    let state = api.read_unrestricted().await?;
-    let repository = read_repository(api, &state, source, &request.destination).await?;
-    let destination = destinations::find(&state, &repository.access.destination)?;
-    let chosen = repository
-        .choose(
-            &state,
-            selector,
-            source == name && state.is_volume_lost(name),
-        )
-        .await;
-    let (backup, mut warnings) = chosen.map_err(|error| concealed(api, destination, error))?;
-    if backup.is_bind_mount && source == name {
-        let problem = format!(
-            "it is a bind mount, and swarmr does not overwrite a host's directories. Run `swarmr volume restore NEW --source {name} --from {}`, and mount or copy that volume",
-            destination.name
-        );
-        return Err(refused(name, problem).into());
+    let mut repositories = Vec::new();
+    for name in names {
+        let source = other_source.unwrap_or(name);
+        for volume in [name.as_str(), source] {
+            check_name(volume)?;
+            api.check_policy(|it| it.change_volume(volume)).await?;
+        }
+        let state = api.read_unrestricted().await?;
+        repositories.push(read_repository(api, &state, source, &request.destination).await?);
     }
-    let backup = render_backup(&destination.name, &backup);
-
     // The listing has taken seconds.
     let state = api.read_unrestricted().await?;
-    if source == name && request.id.is_empty() && request.time.is_empty() {
-        check_no_later_copy(&state, name)?;
-        check_no_newer_replica(&state, name, backup.time)?;
+    let choices = choose_instant(api, &state, names, &repositories, selector).await?;
+    let mut chosen = ChosenBackups::default();
+    for ((name, repository), (backup, warnings)) in names.iter().zip(&repositories).zip(choices) {
+        let (destination, source) = (&repository.access.destination, &repository.access.volume);
+        if backup.is_bind_mount && source == name {
+            let problem = format!(
+                "it is a bind mount, and swarmr does not overwrite a host's directories. Run `swarmr volume restore NEW --source {name} --from {destination}`, and mount or copy that volume"
+            );
+            return Err(refused(name, problem).into());
+        }
+        if source == name && selector == Selector::Newest(None) {
+            check_no_later_copy(&state, name)?;
+            check_no_newer_replica(&state, name, backup.time)?;
+        }
+        chosen.volumes.push(VolumeRestore {
+            volume: name.clone(),
+            node: choose_node(api, &state, name, non_empty(&request.node))?,
+            source: RestoreSource::Backup {
+                destination: destination.clone(),
+                volume: source.clone(),
+                id: backup.id.clone(),
+                time: backup.time,
+            },
+        });
+        chosen.backups.push(render_backup(destination, &backup));
+        chosen.warnings.extend(warnings);
     }
-    let node = choose_node(api, &state, name, non_empty(&request.node))?;
-    if source == name {
-        warnings.extend(check_siblings(&state, name, node, Some(backup.time))?);
+    if !request.only {
+        check_siblings(api, &state, &chosen.volumes)?;
     }
-    let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
-    if state.is_volume_lost(name) {
-        transfer.lost_node = state.volume_node(name).filter(|bound| *bound != node);
-    }
-    transfer.stops_services = request.stop || is_stopping(&state, name);
-    let begin = ArchiveMessage::RestoreBackup {
-        volume: name.to_owned(),
-        repository: Box::new(repository.access),
-        backup: backup.id.clone(),
-        stop: transfer.stops_services,
-        force: request.force,
-        keep_as: None,
-    };
-    transfer.send(&begin).await?;
-    transfer.ready().await?;
-
-    let own_backup = (source == name).then(|| RestoredBackup {
-        id: backup.id.clone(),
-        time: backup.time,
-    });
-    let started = RestoreEvent::Started {
-        backup,
-        node: state.volume_host(name, node),
-    };
-    Ok(StartedRestore {
-        transfer,
-        started,
-        own_backup,
-        warnings,
-    })
+    Ok(chosen)
 }
 
-/// If this fails, a later restore at worst asks which lineage is meant.
-pub async fn record_restore(
+/// Goes back in time until all volumes have a backup of the same instant. An ID is that of the first volume's.
+async fn choose_instant(
     api: &RequestContext,
-    name: String,
-    node: NodeId,
-    backup: Option<RestoredBackup>,
-) {
-    let state = api.control.local_state();
-    if state.volume_node(&name).is_none_or(|bound| bound == node)
-        && let Err(error) = api
-            .propose(operation(ProtectionChange::BackupRestored { name, backup }))
-            .await
-    {
-        tracing::warn!(?error, "cannot record that a backup was restored");
+    state: &State,
+    names: &[String],
+    repositories: &[VolumeRepository],
+    requested: Selector<'_>,
+) -> Result<Vec<Choice>, RequestError> {
+    let no_instant = || {
+        RequestError::NotFound(format!(
+            "the volumes {} have no such backup of one instant; see `swarmr backup ls`, or restore each \
+             with --only",
+            names.join(", ")
+        ))
+    };
+    let is_by_id = matches!(requested, Selector::Id(_));
+    // The volumes that a task mounts together then get the same instant if they have one.
+    let are_lost = !is_by_id && names.iter().all(|it| state.is_volume_lost(it));
+    let mut selector = requested;
+    loop {
+        let mut choices: Vec<Choice> = Vec::new();
+        for (name, repository) in names.iter().zip(repositories) {
+            let own = match choices.first() {
+                Some((first, _)) if is_by_id => Selector::Newest(Some(first.time)),
+                _ => selector,
+            };
+            let is_lost = repository.access.volume == *name && state.is_volume_lost(name);
+            match repository.choose(state, own, is_lost).await {
+                Ok(choice) => choices.push(choice),
+                Err(BackupError::NoMatch(_)) if own != requested => return Err(no_instant()),
+                Err(error) => {
+                    let destination = destinations::find(state, &repository.access.destination)?;
+                    return Err(concealed(api, destination, error));
+                }
+            }
+        }
+        let times = BTreeSet::from_iter(choices.iter().map(|(backup, _)| backup.time));
+        if times.len() <= 1 || are_lost {
+            return Ok(choices);
+        }
+        if is_by_id {
+            return Err(no_instant());
+        }
+        // Each pass leaves out the newest backup of the one before.
+        selector = Selector::Newest(times.first().copied());
     }
 }
 

@@ -3,14 +3,13 @@
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
 use swarmr_spec::namespace::DEFAULT;
-use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::objects::task::TaskState;
-use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletionReason, VolumeAction};
+use swarmr_state::objects::volume::{
+    CopyRecord, DeletedVolume, DeletionReason, RestoreSource, VolumeAction, VolumeRestore,
+};
 use swarmr_state::{Op, Rejected, State};
 
-use super::{
-    change, operation, refused, remove_copies, requested_node, wait_for_report, wait_until_unlisted,
-};
+use super::{change, refused, remove_copies, requested_node, wait_for_report, wait_until_unlisted};
 use crate::request::{RequestContext, RequestError};
 
 /// The data that a request about a volume's name refers to.
@@ -106,12 +105,13 @@ pub async fn clear_move_target(
     Ok(())
 }
 
-pub async fn undelete(
+/// Chooses the data that an undelete brings back.
+pub async fn choose_deleted(
     api: &RequestContext,
     name: &str,
     id: Option<&str>,
     replace: bool,
-) -> Result<(), RequestError> {
+) -> Result<VolumeRestore, RequestError> {
     let state = api.read().await?;
     api.check_policy(|policy| policy.change_volume(name))
         .await?;
@@ -150,24 +150,13 @@ pub async fn undelete(
         );
         return Err(refused(name, problem).into());
     }
-    api.propose(change(name, VolumeAction::Undelete { node }))
-        .await?;
-    let id = deleted.id.clone();
-    request(
-        api,
-        &state,
-        name,
+    Ok(VolumeRestore {
+        volume: name.to_owned(),
         node,
-        DeletionRequest::Undelete { id, replace },
-    )
-    .await?;
-    wait_for_report(api, |state| {
-        !state.deleted_volumes().any(|(_, it)| it.id == deleted.id)
+        source: RestoreSource::Deleted {
+            id: deleted.id.clone(),
+        },
     })
-    .await;
-    supersede_replicas(api, name, node).await?;
-    propose_follow_up(api, change(name, VolumeAction::Bind { node })).await?;
-    Ok(())
 }
 
 /// Returns the name of a service that keeps a task running on a node's copy of a volume.
@@ -184,20 +173,6 @@ fn running_service<'a>(state: &'a State, name: &str, node: NodeId) -> Option<&'a
         .filter_map(|task| state.service(task.service))
         .find(|service| !service.stopped && service.job.is_none() && !service.spec.is_workload())
         .map(|service| service.name())
-}
-
-/// Records that `node` has replaced a volume's content, so that no failover brings the previous one back.
-pub(super) async fn supersede_replicas(
-    api: &RequestContext,
-    name: &str,
-    node: NodeId,
-) -> Result<(), RequestError> {
-    if api.control.local_state().protection(name).is_none() {
-        return Ok(());
-    }
-    let name = name.to_owned();
-    let replaced = ProtectionChange::ContentReplaced { name, node };
-    propose_follow_up(api, operation(replaced)).await
 }
 
 pub async fn purge(
@@ -253,7 +228,7 @@ fn retained<'a>(
         .collect()
 }
 
-async fn request(
+pub(super) async fn request(
     api: &RequestContext,
     state: &State,
     name: &str,

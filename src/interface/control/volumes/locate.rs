@@ -6,7 +6,7 @@ use swarmr_state::State;
 use crate::request::RequestError;
 
 /// Chooses the node of a backup as [`locate`] does, unless its copy is in doubt.
-pub(super) fn backup_node(
+pub(crate) fn backup_node(
     state: &State,
     name: &str,
     requested: Option<&str>,
@@ -27,7 +27,7 @@ pub(super) fn backup_node(
 }
 
 /// Chooses the node of a restore as [`locate`] does, or else the cluster's only node.
-pub(super) fn restore_node(
+pub(crate) fn restore_node(
     state: &State,
     name: &str,
     requested: Option<&str>,

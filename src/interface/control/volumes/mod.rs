@@ -1,17 +1,17 @@
 //! Operations on the volumes of all nodes, which involve both the cluster's state and the nodes' data.
 //!
 //! `moves`, `failover` and `deletion` check and carry out the requests of those names. A backup or a
-//! restore is a `transfer`, on the node that `locate` chooses. It stops the volume's `users`, and
-//! `backups` starts one from a destination.
+//! restore is a `transfer`, on the node that `locate` chooses. `users` and `siblings` may refuse it, and
+//! `backups` chooses the backups to restore.
 
 pub mod backups;
 pub mod deletion;
 pub mod failover;
-mod locate;
+pub(crate) mod locate;
 pub mod moves;
 mod policies;
 pub mod shared_backup;
-mod siblings;
+pub(crate) mod siblings;
 pub mod stored_snapshots;
 pub mod transfer;
 pub(crate) mod users;

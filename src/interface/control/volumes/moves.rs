@@ -9,12 +9,12 @@ use crate::request::{RequestContext, RequestError};
 
 const NAME_BYTES_MAX: usize = 255;
 
-/// Returns the move to the first of `candidates` on which the volume's tasks can run.
+/// Returns the first of `candidates` on which the volume's tasks can run.
 pub async fn choose_target(
     api: &RequestContext,
     name: &str,
     candidates: Vec<NodeId>,
-) -> Result<VolumeAction, RequestError> {
+) -> Result<NodeId, RequestError> {
     let state = api.control.local_state();
     let mut first_rejection = None;
     for to in candidates {
@@ -25,7 +25,7 @@ pub async fn choose_target(
             action,
         })?;
         match compute::dry_run(|| api.control.check_move(&state, name, to)).await {
-            Ok(()) => return Ok(action),
+            Ok(()) => return Ok(to),
             Err(rejection) => first_rejection = first_rejection.or(Some(rejection)),
         }
     }

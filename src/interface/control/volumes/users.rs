@@ -1,10 +1,7 @@
-//! Decides which of a volume's services and pods a backup or a restore stops.
+//! Decides whether a backup or a restore may stop a volume's services and pods.
 
-use std::collections::BTreeSet;
-
+use swarmr_spec::NodeId;
 use swarmr_spec::kubernetes::WorkloadKind;
-use swarmr_spec::service::Mode;
-use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::{Service, State};
 
 use crate::request::RequestError;
@@ -25,73 +22,44 @@ pub(crate) fn is_stopping(state: &State, name: &str) -> bool {
 }
 
 /// Returns whether a restore leaves a finished service alone. A seeder would overwrite the restored data,
-/// and the client repeats a migration in its turn. A server that has stopped may work with that data.
+/// and a migration is repeated in its turn. A server that has stopped may work with that data.
 pub(super) fn stays_finished_after_restore(state: &State, service: &Service) -> bool {
     state.has_finished(service) && !state.must_run(service)
 }
 
-/// Returns the services that are not stopped, and that have a task on `node`'s copy of the volume or whose
-/// next task would use that copy.
-pub(crate) fn services_to_stop<'a>(
-    state: &'a State,
-    name: &str,
-    node: NodeId,
-) -> Result<Vec<&'a Service>, RequestError> {
+/// Refuses to interrupt what runs once on `node`'s copy of the volume.
+pub(crate) fn check_jobs(state: &State, name: &str, node: NodeId) -> Result<(), RequestError> {
     let tasks = state.volume_tasks(name).map(|(task, _)| task);
     let live = tasks.filter(|task| task.node == Some(node) && !task.has_ended());
-    let live: BTreeSet<ServiceId> = live.map(|task| task.service).collect();
-    let users = state.volume_users(name).into_iter();
-    let bound = users.filter(|(_, used)| used.bound_node() == Some(node));
-    let all: BTreeSet<ServiceId> = bound
-        .map(|(service, _)| service.id)
-        .chain(live.clone())
-        .collect();
-    let mut services = Vec::new();
-    for service in all.into_iter().filter_map(|id| state.service(id)) {
-        let is_job = matches!(
-            service.spec.mode,
-            Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
-        );
-        if is_job && live.contains(&service.id) {
+    for service in live.filter_map(|task| state.service(task.service)) {
+        if service.spec.mode.is_job() {
             return Err(RequestError::Conflict(format!(
                 "job {} is using volume {name}; wait until it has finished",
                 service.name()
             )));
         }
-        if state.is_running_once(service) && live.contains(&service.id) {
+        if state.is_running_once(service) {
             return Err(RequestError::Conflict(format!(
                 "service {} is using volume {name}, and would be interrupted and run again; wait until \
                  its deployment has finished",
                 service.name()
             )));
         }
-        if !is_job && !service.stopped && !service.spec.is_workload() {
-            services.push(service.as_ref());
-        }
     }
-    Ok(services)
+    Ok(())
 }
 
-/// Returns the pods that use `node`'s copy of the volume.
-pub(crate) fn pods_to_delete(
-    state: &State,
-    name: &str,
-    node: NodeId,
-) -> Result<Vec<TaskId>, RequestError> {
-    let mut pods = Vec::new();
-    for (task, _) in state.volume_tasks(name) {
-        let spec = state.spec_of(task).filter(|it| it.is_workload());
-        let Some(spec) = spec.filter(|_| task.node == Some(node) && !task.has_ended()) else {
-            continue;
-        };
-        if spec.is_workload_of(WorkloadKind::Pod) {
-            return Err(RequestError::Conflict(format!(
-                "the pod of {} is using volume {name}, and no controller would create that pod again; \
-                 delete it first, or back the volume up with --pause",
-                spec.name
-            )));
-        }
-        pods.push(task.id);
+/// Refuses to delete a pod on `node`'s copy of the volume that would not come back.
+pub(crate) fn check_pods(state: &State, name: &str, node: NodeId) -> Result<(), RequestError> {
+    let tasks = state.volume_tasks(name).map(|(task, _)| task);
+    let live = tasks.filter(|task| task.node == Some(node) && !task.has_ended());
+    let mut specs = live.filter_map(|task| state.spec_of(task));
+    match specs.find(|it| it.is_workload_of(WorkloadKind::Pod)) {
+        Some(spec) => Err(RequestError::Conflict(format!(
+            "the pod of {} is using volume {name}, and no controller would create that pod again; \
+             delete it first, or back the volume up with --pause",
+            spec.name
+        ))),
+        None => Ok(()),
     }
-    Ok(pods)
 }

@@ -20,8 +20,8 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
-    images, imports, info, loads, maintenance, metrics, networks, nodes, objects, registries,
-    releases, routes, swarm, tasks, tokens, upgrades, users, volumes, webhooks,
+    images, imports, info, loads, maintenance, metrics, networks, nodes, objects, operations,
+    registries, releases, routes, swarm, tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -221,6 +221,10 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::VolumeBackupList(name) => volumes::backups::list(api, req, &name).await,
         Route::VolumeBackupRun(name) => volumes::backups::run(api, req, &name).await,
         Route::VolumeRestoreBackup(name) => volumes::backups::restore(api, req, &name).await,
+        Route::VolumeOperationList => operations::list(api, req).await,
+        Route::VolumeOperationCreate => Box::pin(operations::create(api, req)).await,
+        Route::VolumeOperationInspect(id) => operations::inspect(api, &id).await,
+        Route::VolumeOperationCancel(id) => operations::cancel(api, &id).await,
         Route::Object(kind, action) => objects::handle(api, req, kind, action).await,
         Route::ClientList => clients::list(api, req).await,
         Route::ClientCreate => clients::create(api, req).await,

@@ -16,7 +16,7 @@ use swarmr_state::{Record, State};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::volumes::protection::{failover_response, requested_response};
-use crate::handlers::{files, networks, releases, services, tokens};
+use crate::handlers::{files, networks, operations, releases, services, tokens};
 
 /// `unrestricted` is the state of the whole cluster, which has the audit log.
 pub(crate) fn repeat(
@@ -73,6 +73,7 @@ pub(crate) fn repeat(
         | Route::StackRestore(_)
         | Route::VolumeBackupRun(_)
         | Route::ClusterBackupRun(_) => requested_response(record.version),
+        Route::VolumeOperationCreate => operations::created_response(api, record.version),
         Route::VolumeFailover(name) => failover_response(state, name),
         Route::UserCreate | Route::WebhookCreate | Route::DestinationCreate => {
             reply::empty(StatusCode::CREATED)

@@ -199,6 +199,11 @@ impl Volumes {
                     };
                     self.restore_deleted(&request, id, &manager).await
                 }
+                ArchiveMessage::UndoRestore { volume, keep_as } => {
+                    let snapshot = keep_as;
+                    self.undo_restore(&PartName { snapshot, volume }, &manager)
+                        .await
+                }
                 ArchiveMessage::SendSnapshot { snapshot, volume } => {
                     self.send_part(&PartName { snapshot, volume }, &manager)
                         .await
@@ -417,6 +422,20 @@ impl Volumes {
         Ok(manager.send(&ArchiveMessage::Proceed).await?)
     }
 
+    async fn undo_restore(
+        &self,
+        replaced: &PartName,
+        manager: &ManagerStream,
+    ) -> Result<(), ArchiveError> {
+        let name = replaced.volume.as_str();
+        // It also waits out a swap that is still going on.
+        let _claim = self.claim_for_writing(name).await?;
+        let _hold = self.claim_for_archive(name, Purpose::HoldTasks)?;
+        self.swap_back(replaced).await?;
+        let running = Vec::new();
+        Ok(manager.send(&ArchiveMessage::Ready { running }).await?)
+    }
+
     async fn restore(
         &self,
         request: &RestoreRequest,
@@ -531,6 +550,14 @@ impl Volumes {
         }
         let failed = |error: &dyn std::error::Error| ArchiveError::Failed(error.to_string());
         replaced.map_err(|error| failed(&error))?;
+        if let Some(snapshot) = request.keep_as.clone().filter(|_| is_new) {
+            let volume = name.to_owned();
+            self.with_trash(move |trash| {
+                trash.mark_missing(&snapshot, &volume);
+                Ok(())
+            })
+            .await?;
+        }
         self.reset_record(&volume)
             .await
             .map_err(|error| failed(&error))

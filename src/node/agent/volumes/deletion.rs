@@ -182,6 +182,7 @@ impl Volumes {
             is_anonymous: false,
             snapshot: None,
             is_snapshot_only: false,
+            was_missing: false,
             successor: None,
         }
     }
@@ -346,6 +347,39 @@ impl Volumes {
         .await?;
         self.trash_changed();
         Ok(self.reset_record(&volume).await?)
+    }
+
+    /// Exchanges a volume's content with the part that a restore has made of its previous one, if there is
+    /// such a part. The caller has claimed and holds the volume.
+    pub(super) async fn swap_back(&self, replaced: &PartName) -> Result<(), RuntimeError> {
+        let name = replaced.volume.as_str();
+        let Some(part) = self.find_part(replaced).await? else {
+            return Ok(());
+        };
+        let Some(volume) = self.runtime.inspect_volume(name).await? else {
+            return Ok(());
+        };
+        self.check_unused(name).await?;
+        let _listing_guard = self.listing.lock().await;
+        let root = data_directory(&volume)?;
+        let present = self
+            .describe_for_trash(&volume, DeletionReason::Replaced)
+            .await?;
+        // As part of a snapshot that nobody records, it stops being `replaced` with the exchange itself.
+        let unrecorded = format!("{:012x}", rand::random::<u64>() >> 16);
+        let present = self
+            .with_snapshot(&volume, present, Some(&unrecorded))
+            .await?;
+        let was_missing = part.manifest.was_missing;
+        self.with_trash(move |trash| trash.exchange(&part, &root, present))
+            .await?;
+        self.trash_changed();
+        if was_missing {
+            // Tasks that wait for the volume must not start on an empty one.
+            self.remove_ended_containers(name).await?;
+            self.runtime.remove_volume(name).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn find_entry(&self, id: String) -> Result<Entry, RuntimeError> {

@@ -44,6 +44,9 @@ pub(super) struct Manifest {
     /// Whether it is not a deleted volume as well.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_snapshot_only: bool,
+    /// Whether it is the empty part of a volume that a restore has created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) was_missing: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) successor: Option<Box<Successor>>,
 }
@@ -249,6 +252,12 @@ impl Trash {
         self.entries.retain(|it| it.directory != entry.directory);
         self.garbage.push(entry.directory.clone());
         Ok(())
+    }
+
+    pub(super) fn mark_missing(&mut self, snapshot: &str, volume: &str) {
+        if let Some(part) = self.part(snapshot, volume).cloned() {
+            self.edit(&part, |manifest| manifest.was_missing = true);
+        }
     }
 
     /// Ends an entry's time as a deleted volume.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
+use swarmr_state::encoding::messages::ReportedReason;
 use swarmr_state::judge::convergence::{Convergence, Phase, blocking_service};
 use swarmr_state::objects::protection::PlannedProtection;
 use swarmr_state::objects::release_progress::{ReleaseFailure, ReleaseFailureKind, StackObject};
@@ -113,6 +114,15 @@ impl<'a> Planner<'a> {
             .all(|task| !task.is_wanted() || !self.state.is_on_live_node(task));
         if promoted.is_none() && has_left {
             return Some(OperationStep::Finish { error: None });
+        }
+        let tasks = volumes.iter().flat_map(|it| self.state.volume_tasks(it));
+        let mut waiting = tasks.map(|(task, _)| task).filter(|it| it.is_wanted());
+        let blocked =
+            waiting.find(|it| it.reported_reason() == Some(ReportedReason::UnusableReplica));
+        // The report of a task from before the failover is about another replica.
+        if let Some(task) = blocked.filter(|it| it.meta.created_at >= self.operation.requested_at) {
+            let error = Some(task.status.err.to_string());
+            return Some(OperationStep::Finish { error });
         }
         let allowed = self.timeout();
         (self.operation.since + allowed <= self.now).then(|| OperationStep::Finish {

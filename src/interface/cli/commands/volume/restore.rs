@@ -134,6 +134,7 @@ async fn restore_backup(
         node,
         stop: args.stop,
         force: args.force,
+        only: false,
     };
     let mut renderer = ProgressRenderer::new(false);
     let mut lines = vec![Line::plain(name, "looking for the backup".to_owned())];

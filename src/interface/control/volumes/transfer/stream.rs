@@ -7,14 +7,16 @@ use swarmr_io::framing;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::volume::{ArchiveError, ArchiveMessage};
 use swarmr_spec::NodeId;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::keeps_replaced;
 use crate::request::{RequestContext, RequestError};
 
 /// How long a node may take to delete staged or previous files before the manager goes on without it.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const OPEN_RETRY: Duration = Duration::from_millis(500);
 
-pub struct NodeStream {
+pub(crate) struct NodeStream {
     api: RequestContext,
     pub(crate) node: NodeId,
     pub(crate) hostname: String,
@@ -30,7 +32,33 @@ impl fmt::Debug for NodeStream {
 }
 
 impl NodeStream {
-    pub(crate) async fn connect(
+    /// Sends a request until the node accepts it, and also returns the running containers that it names. A
+    /// node that is busy or unreachable is tried again for `patience`.
+    pub(crate) async fn open(
+        api: &RequestContext,
+        volume: &str,
+        node: NodeId,
+        request: &ArchiveMessage,
+        patience: Duration,
+    ) -> Result<(Self, Vec<String>), RequestError> {
+        let deadline = Instant::now() + patience;
+        loop {
+            let attempt = async {
+                let mut stream = Self::connect(api, volume, node).await?;
+                stream.send(request).await?;
+                let running = stream.ready().await?;
+                Ok::<_, RequestError>((stream, running))
+            };
+            match attempt.await {
+                Err(RequestError::Conflict(_) | RequestError::NodeUnreachable(_))
+                    if Instant::now() < deadline => {}
+                result => return result,
+            }
+            sleep(OPEN_RETRY).await;
+        }
+    }
+
+    async fn connect(
         api: &RequestContext,
         volume: &str,
         node: NodeId,
@@ -46,12 +74,12 @@ impl NodeStream {
         })
     }
 
-    pub async fn send(&mut self, message: &ArchiveMessage) -> Result<(), RequestError> {
+    pub(crate) async fn send(&mut self, message: &ArchiveMessage) -> Result<(), RequestError> {
         let sent = framing::send(&mut self.pipe, message).await;
         sent.map_err(|error| node_unreachable(&self.hostname, error))
     }
 
-    pub async fn receive(&mut self) -> Result<ArchiveMessage, RequestError> {
+    pub(crate) async fn receive(&mut self) -> Result<ArchiveMessage, RequestError> {
         let (error, reason): (fn(String) -> RequestError, _) =
             match framing::receive(&mut self.pipe).await {
                 Err(error) => return Err(node_unreachable(&self.hostname, error)),
@@ -68,7 +96,7 @@ impl NodeStream {
     }
 
     /// Waits for the node's `Ready`, and returns the running containers that it names.
-    pub async fn ready(&mut self) -> Result<Vec<String>, RequestError> {
+    async fn ready(&mut self) -> Result<Vec<String>, RequestError> {
         loop {
             match self.receive().await? {
                 ArchiveMessage::Ready { running } => return Ok(running),
@@ -76,6 +104,16 @@ impl NodeStream {
                 _ => return Err(out_of_order()),
             }
         }
+    }
+
+    /// Tells a node that waits for `Proceed` to go on waiting. One of an earlier release would take that
+    /// for an error, and waits for 10 minutes.
+    pub(crate) async fn keep_alive(&mut self) -> Result<(), RequestError> {
+        if !keeps_replaced(&self.api.control.local_state(), self.node) {
+            return Ok(());
+        }
+        self.send(&ArchiveMessage::Progress { done: 0, total: 0 })
+            .await
     }
 
     /// Has the node replace the volume's content with the files that it has staged.
@@ -106,6 +144,6 @@ pub(crate) fn node_unreachable(hostname: &str, why: impl fmt::Display) -> Reques
     RequestError::NodeUnreachable(format!("cannot reach node {hostname}: {why}"))
 }
 
-pub fn out_of_order() -> RequestError {
+pub(crate) fn out_of_order() -> RequestError {
     RequestError::Failed("the volume's node sent a message out of order".to_owned())
 }

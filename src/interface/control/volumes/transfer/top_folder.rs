@@ -7,7 +7,7 @@ use swarmr_state::{Feature, State};
 use crate::request::RequestError;
 
 /// Returns the message that must precede the archive's data, if any.
-pub fn strip_message(
+pub(crate) fn strip_message(
     state: &State,
     node: NodeId,
     strip_components: Option<u32>,

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::stream;
-use http_body_util::{BodyExt as _, StreamBody};
+use futures::{TryStreamExt as _, stream};
+use http_body_util::{BodyDataStream, BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Request, Response};
+use swarmr_api_types::operation::OPERATION_ID_HEADER;
 use swarmr_api_types::volume_archive::{ARCHIVE_TYPE, VolumeRestored};
+use swarmr_control::operations::{ArchiveBackup, Chunk, RestoreOptions, restore_archive};
 use swarmr_control::request::RequestError;
-use swarmr_control::volumes::transfer::{ArchiveTransfer, RestoreOptions, out_of_order};
+use swarmr_control::volumes::transfer;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::Query;
 use swarmr_http_server::reply;
 use swarmr_http_server::upload::Upload;
-use swarmr_io::framing;
-use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, ArchiveMessage, Quiesce};
+use swarmr_protocol::volume::Quiesce;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -37,24 +37,25 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
         (false, true) => Quiesce::Pause,
         (false, false) => Quiesce::No,
     };
-    let mut transfer = ArchiveTransfer::for_backup(api, name, query.get("node"), quiesce).await?;
+    let api = api.clone();
+    let name = name.to_owned();
     let (started_sender, started) = oneshot::channel();
-    let (chunks, mut body) = mpsc::channel(QUEUE);
+    let (chunks, mut body) = mpsc::channel::<Chunk>(QUEUE);
     tokio::spawn(async move {
-        match transfer.begin_backup(quiesce).await {
-            Ok(()) => {
-                let _ = started_sender.send(Ok(()));
-                let relayed = relay(&mut transfer, &chunks).await;
-                let result = transfer.finish(relayed).await;
+        let begun = ArchiveBackup::begin(&api, &name, query.get("node"), quiesce);
+        match Box::pin(begun).await {
+            Ok(backup) => {
+                let _ = started_sender.send(Ok(backup.operation()));
+                let result = backup.relay(&chunks).await;
                 if let Err(error) = &result {
                     tracing::warn!(error = error.to_string(), "a volume backup failed");
                 }
                 let _ = chunks.send(result.map(|()| None)).await;
             }
-            Err(error) => drop(started_sender.send(transfer.finish(Err(error)).await)),
+            Err(error) => drop(started_sender.send(Err(error))),
         }
     });
-    started.await.map_err(internal)??;
+    let operation = started.await.map_err(internal)??;
     // Only the end marker `Ok(None)` completes the response. An error or a closed channel aborts
     // the connection.
     let frames = stream::poll_fn(move |context| {
@@ -67,6 +68,9 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     let mut response: Response<crate::Body> = Response::new(StreamBody::new(frames).boxed_unsync());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(ARCHIVE_TYPE));
+    if let Some(id) = operation {
+        headers.insert(OPERATION_ID_HEADER, HeaderValue::from(id));
+    }
     Ok(response)
 }
 
@@ -84,9 +88,6 @@ pub(crate) async fn restore(api: &Api, request: Request<Upload>, name: &str) -> 
     reply::ok(&result.await.map_err(internal)??)
 }
 
-/// A piece of an archive, or `None` at its successful end.
-type Chunk = Result<Option<Bytes>, RequestError>;
-
 async fn restore_from(
     api: &Api,
     name: &str,
@@ -97,17 +98,13 @@ async fn restore_from(
         node: query.get("node"),
         stop: query.strict_flag("stop")?,
         force: query.strict_flag("force")?,
-        strip_components: strip_components(query)?,
+        only: query.strict_flag("only")?,
     };
-    let mut transfer = ArchiveTransfer::for_restore(api, name, options).await?;
-    let restored = async {
-        transfer.begin_restore(options).await?;
-        upload(&mut transfer, body).await?;
-        transfer.ready().await?;
-        transfer.commit_restore().await
-    }
-    .await;
-    Ok(transfer.end_restore(restored).await?)
+    let upload = transfer::Upload {
+        strip_components: strip_components(query)?,
+        body: Box::pin(BodyDataStream::new(body).map_err(std::io::Error::other)),
+    };
+    Ok(Box::pin(restore_archive(api, name, options, upload)).await?)
 }
 
 fn strip_components(query: &Query) -> Result<Option<u32>, ApiError> {
@@ -115,51 +112,6 @@ fn strip_components(query: &Query) -> Result<Option<u32>, ApiError> {
     count.transpose().map_err(|_| {
         ApiError::bad_request("invalid strip-components: expected a number of folders")
     })
-}
-
-async fn relay(
-    transfer: &mut ArchiveTransfer,
-    chunks: &mpsc::Sender<Chunk>,
-) -> Result<(), RequestError> {
-    loop {
-        let chunk = match transfer.receive().await? {
-            ArchiveMessage::Data(chunk) => chunk,
-            ArchiveMessage::End => return Ok(()),
-            _ => return Err(out_of_order()),
-        };
-        let queued = async {
-            let queued = chunks.send(Ok(Some(chunk))).await;
-            queued.map_err(|_| std::io::Error::other("the client disconnected"))
-        };
-        framing::unless_stalled(queued).await.map_err(internal)?;
-    }
-}
-
-/// Sends the request body to the node. Returns early without an error if the node closes the
-/// stream, because the node's next message gives the reason.
-async fn upload(transfer: &mut ArchiveTransfer, body: &mut Upload) -> Result<(), RequestError> {
-    loop {
-        let next = async {
-            body.frame()
-                .await
-                .transpose()
-                .map_err(std::io::Error::other)
-        };
-        let frame = framing::unless_stalled(next).await.map_err(|error| {
-            RequestError::Invalid(format!("the upload of the archive failed: {error}"))
-        })?;
-        let Some(frame) = frame else {
-            let _ = transfer.send(&ArchiveMessage::End).await;
-            return Ok(());
-        };
-        let mut data = frame.into_data().unwrap_or_default();
-        while !data.is_empty() {
-            let chunk = data.split_to(data.len().min(ARCHIVE_CHUNK_BYTES));
-            if transfer.send(&ArchiveMessage::Data(chunk)).await.is_err() {
-                return Ok(());
-            }
-        }
-    }
 }
 
 pub(super) fn internal(error: impl ToString) -> RequestError {

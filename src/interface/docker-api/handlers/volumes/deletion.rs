@@ -2,9 +2,12 @@
 
 use hyper::StatusCode;
 use swarmr_api_types::volume::render_deleted;
+use swarmr_control::operations::{ChosenRestore, begin_restore, restore_directly, restored};
+use swarmr_control::request::RequestError;
 use swarmr_control::volumes::deletion::{self, Selection};
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
+use swarmr_state::Feature;
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -21,8 +24,26 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
 
 pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let replace = req.query.strict_flag("force")?;
-    deletion::undelete(api, name, req.query.get("id"), replace).await?;
+    let chosen = choose(api, name, req.query.get("id"), replace).await?;
+    if api.local_state().supports(Feature::VolumeOperations) {
+        restored(api, begin_restore(api, chosen).await?).await?;
+    } else {
+        Box::pin(restore_directly(api, &chosen.volumes[0], replace, None)).await?;
+    }
     reply::empty(StatusCode::OK)
+}
+
+pub(crate) async fn choose(
+    api: &Api,
+    name: &str,
+    id: Option<&str>,
+    force: bool,
+) -> Result<ChosenRestore, RequestError> {
+    Ok(ChosenRestore {
+        volumes: vec![deletion::choose_deleted(api, name, id, force).await?],
+        force,
+        ..ChosenRestore::default()
+    })
 }
 
 pub(crate) async fn purge(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {

@@ -15,10 +15,9 @@ use swarmr_api_types::image::NodeError;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::route::volume_action::Verb;
 use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
-use swarmr_control::compute;
-use swarmr_control::volumes::deletion::clear_move_target;
-use swarmr_control::volumes::moves::{check_binding, choose_target};
+use swarmr_control::volumes::moves::check_binding;
 use swarmr_control::volumes::requested_node;
+use swarmr_control::{compute, operations};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
@@ -138,16 +137,11 @@ pub(crate) async fn change(
             VolumeAction::Bind { node }
         }
         (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
-        (Verb::Move, Some(to)) => {
-            if req.query.strict_flag("force")? {
-                clear_move_target(api, &state, name, to).await?;
-            }
-            choose_target(api, name, vec![to]).await?
+        (Verb::Move, _) => {
+            let force = req.query.strict_flag("force")?;
+            operations::begin_move(api, name, req.query.get("node"), force).await?;
+            return reply::empty(StatusCode::OK);
         }
-        (Verb::Move, None) if req.query.strict_flag("force")? => {
-            return Err(ApiError::bad_request("the parameter force requires node"));
-        }
-        (Verb::Move, None) => choose_target(api, name, state.move_targets(name)?).await?,
         (Verb::Release, None) => VolumeAction::Release,
         (Verb::CancelMove, None) => VolumeAction::CancelMove,
         (Verb::Release | Verb::CancelMove, Some(_)) => {

@@ -3,9 +3,11 @@
 use std::str::FromStr;
 
 use hyper::StatusCode;
+use swarmr_api_types::operation::VolumeFailover;
 use swarmr_api_types::protection::{
     DEFAULT_SETTING, Requested, VolumeUpdate, render_applied_failover, render_failover,
 };
+use swarmr_control::operations::begin_failover;
 use swarmr_control::volumes::{failover, operation, refused, requested_node, wait_for_report};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::instant::instant;
@@ -13,7 +15,7 @@ use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::Setting;
-use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
+use swarmr_state::objects::protection::{ProtectionChange, SettingChange};
 use swarmr_state::{Reply, State};
 
 use crate::HandlerResult;
@@ -58,26 +60,22 @@ pub(crate) async fn sync(api: &Api, name: &str) -> HandlerResult {
 pub(crate) async fn plan_failover(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     api.check_policy(|it| it.change_volume(name)).await?;
     let state = api.read_unrestricted().await?;
-    let plan = choose_replica(api, req, &state, name).await?;
+    let requested = requested_node(&state, req.query.get("node"))?;
+    let force = req.query.strict_flag("force")?;
+    let plan = failover::choose_replica(api, &state, name, requested, force).await?;
     let now = api.control.cluster_time(&state);
     reply::ok(&render_failover(&plan, now, &api.restrict(state)))
 }
 
 pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
-    api.check_policy(|it| it.change_volume(name)).await?;
-    let state = api.read_unrestricted().await?;
-    let plan = choose_replica(api, req, &state, name).await?;
-    let not_before = match req.query.get("not-before").filter(|it| !it.is_empty()) {
-        Some(text) => instant(text, api.control.cluster_time(&state))?,
-        None => plan.snapshot_at,
-    };
-    let change = ProtectionChange::Failover {
+    let now = api.control.cluster_time(&api.control.local_state());
+    let not_before = req.query.get("not-before").filter(|it| !it.is_empty());
+    let volume = VolumeFailover {
         name: name.to_owned(),
-        node: plan.to,
-        snapshot_at: not_before,
-        force: req.query.strict_flag("force")?,
+        node: req.query.get("node").map(str::to_owned),
+        not_before: not_before.map(|text| instant(text, now)).transpose()?,
     };
-    api.propose(operation(change)).await?;
+    begin_failover(api, &[volume], req.query.strict_flag("force")?).await?;
     failover_response(&api.local_state(), name)
 }
 
@@ -88,17 +86,6 @@ pub(crate) fn failover_response(state: &State, name: &str) -> HandlerResult {
         refused(name, problem.to_owned())
     })?;
     reply::ok(&applied)
-}
-
-async fn choose_replica(
-    api: &Api,
-    req: &BufferedRequest,
-    state: &State,
-    name: &str,
-) -> Result<FailoverPlan, ApiError> {
-    let requested = requested_node(state, req.query.get("node"))?;
-    let force = req.query.strict_flag("force")?;
-    Ok(failover::choose_replica(api, state, name, requested, force).await?)
 }
 
 /// Proposes a request for a backup or a sync, and responds with its ID.

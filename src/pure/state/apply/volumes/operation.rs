@@ -379,6 +379,13 @@ impl State {
             && !operation.replaced.is_empty()
         {
             let (first, mut rerun) = (restore.first.clone(), restore.rerun.clone());
+            // The volumes may be of different times.
+            if !succeeded && restore.volumes.len() > 1 && first.is_empty() {
+                (operation.members.services).retain(|_, it| it.role != MemberRole::Repeated);
+                let members = BTreeSet::from_iter(operation.members.services.keys().copied());
+                self.keep_stopped(index, at, operation, &members);
+                return self.end_operation(index, at, operation);
+            }
             if let Some(release) = release {
                 match self.begin_own_release(index, at, operation, &release) {
                     Ok(()) => rerun.clone_from(&release.rerun),

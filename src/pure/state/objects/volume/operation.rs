@@ -10,6 +10,7 @@
 //!
 //! - The members are recorded before the first one stops, and exactly those run afterwards.
 //! - An operation that has stopped anything passes through `Starting`, whether or not its work succeeded.
+//! - If a failed restore of several volumes has left any replaced, it ends with its members stopped.
 //! - Jobs are repeated only if the data was replaced.
 //! - A step that does not fit the phase is ignored, so every step may be repeated.
 
