@@ -5,7 +5,8 @@
 //! `api` declares the endpoints, `request` calls them, and `update` retries after version conflicts.
 //! `connection` and `ssh` have the transports, `exchange` sends a request, and `streamed` reads long responses.
 //! `write` adds idempotency keys, `stale` reads without a quorum, and `deploy` deploys stacks.
-//! `protection` has the requests for backups and replicas, and `builds` starts builds.
+//! `protection` has the requests for backups and replicas, `builds` starts builds, and `watch` follows a
+//! change of a service.
 
 pub mod api;
 mod builds;
@@ -26,6 +27,7 @@ mod stale;
 mod streamed;
 mod target;
 mod update;
+pub mod watch;
 mod write;
 
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 
-use super::tracker::Line;
+use super::Line;
 use crate::output::escape_controls;
 
 const BAR_WIDTH: u64 = 50;

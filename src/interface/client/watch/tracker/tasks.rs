@@ -87,7 +87,7 @@ pub(super) fn is_stuck(task: &TaskView) -> bool {
 }
 
 impl TaskView {
-    pub(in crate::progress) fn is_crash_looping(&self) -> bool {
+    pub(in crate::watch) fn is_crash_looping(&self) -> bool {
         should_run(self) && self.reason == Some(TaskReason::CrashLoop)
     }
 }

@@ -87,16 +87,16 @@ pub(super) struct View {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Line {
+pub struct Line {
     /// Identifies the line. A line replaces an earlier one with the same ID.
-    pub(crate) id: String,
-    pub(crate) text: String,
+    pub id: String,
+    pub text: String,
     /// Progress as (completed, total).
-    pub(crate) bar: Option<(u64, u64)>,
+    pub bar: Option<(u64, u64)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum WaitStatus {
+pub enum WaitStatus {
     Waiting,
     Converged,
     /// The update waits for `service promote`. This and the next three variants carry the daemon's
@@ -109,6 +109,27 @@ pub(super) enum WaitStatus {
     RunEnded(String),
     /// A task failed and will not be restarted. Carries its error.
     TaskFailed(String),
+    /// A task keeps exiting. Carries its error.
+    CrashLoop(String),
+    /// A new service's port has stayed closed until its progress deadline.
+    ClosedPort(String),
+}
+
+impl WaitStatus {
+    /// Returns why the change has failed, if it has.
+    pub fn failure(&self) -> Option<String> {
+        Some(match self {
+            Self::Waiting | Self::Converged | Self::AwaitsPromotion(_) => return None,
+            Self::Paused(message) => format!("service update paused: {message}"),
+            Self::RolledBack(message) => format!("service rolled back: {message}"),
+            Self::RollbackPaused(message) => format!("service rollback paused: {message}"),
+            Self::RunEnded(message) | Self::ClosedPort(message) => message.clone(),
+            Self::TaskFailed(error) => {
+                format!("a task has failed and its restart policy allows no further attempt: {error}")
+            }
+            Self::CrashLoop(error) => format!("a task keeps exiting: {error}"),
+        })
+    }
 }
 
 /// State that is kept between polls.
@@ -302,7 +323,7 @@ impl Tracker {
 }
 
 impl Line {
-    pub(crate) fn plain(id: &str, text: String) -> Self {
+    pub fn plain(id: &str, text: String) -> Self {
         Self {
             id: id.to_owned(),
             text,
@@ -311,7 +332,7 @@ impl Line {
     }
 
     /// Returns a bar for a number of bytes.
-    pub(crate) fn transfer(id: String, done: u64, total: u64) -> Self {
+    pub fn transfer(id: String, done: u64, total: u64) -> Self {
         Self {
             id,
             text: format!("{:>7}", size(i64::try_from(done).unwrap_or(i64::MAX))),

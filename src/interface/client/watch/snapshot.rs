@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarmr_api_types::format::word;
 use swarmr_api_types::service::{HoldReason, UpdateStatus};
 use swarmr_api_types::task_reason::TaskReason;
 use swarmr_api_types::{Node, Service, Task};
@@ -11,10 +12,9 @@ use swarmr_state::encoding::messages::ReportedReason;
 
 use super::tracker::{Goal, RunView, Snapshot, TaskView, Update};
 use super::{Operation, update_start_time};
-use crate::output::word;
 
 /// Returns a task's error, or else the reason why it is not ready. Empty if there is neither.
-pub(crate) fn task_error(task: &Task) -> &str {
+pub fn task_error(task: &Task) -> &str {
     let is_live = matches!(word(&task.status.state).as_str(), "starting" | "running");
     match task.not_ready_reason() {
         Some(reason) if task.status.err.is_empty() && is_live && !task.is_ready() => reason,
