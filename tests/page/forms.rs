@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarmr_spec::ServiceSpec;
 
 use super::files::create;
-use super::ui_client::{UiClient, assert_shows, attribute, form, text};
+use super::ui_client::{UiClient, assert_follows, assert_shows, attribute, form, text};
 use super::upgrade;
 use crate::api::harness::{Server, TestResponse, version_of};
 use crate::api::pods::Pod;
@@ -131,7 +131,7 @@ async fn an_edit_is_previewed_and_changes_only_the_edited_fields() {
     assert_eq!(stored(&server, "web"), before);
 
     let applied = previewed.press("apply").await.expect(303);
-    assert_eq!(applied.headers["location"], "/page/services/web");
+    assert_follows(&applied, "/page/services/web?follow=service&name=web&");
     let mut expected = before;
     let template = &mut expected.task_template;
     template.container_spec.image = "nginx:2".to_owned();
@@ -226,7 +226,7 @@ async fn a_service_is_created_once_with_every_field() {
     assert_eq!(server.control.state().services().count(), 1);
     for _ in 0..2 {
         let created = previewed.press("apply").await.expect(303);
-        assert_eq!(created.headers["location"], "/page/services/shop");
+        assert_follows(&created, "/page/services/shop?follow=service&name=shop&");
     }
     let spec = json!(stored(&server, "shop"));
     let mount = json!({"Type": "volume", "Source": "orders", "Target": "/data", "ReadOnly": true});

@@ -104,7 +104,7 @@ async fn a_redeployment_keeps_variables_and_applies_only_its_preview() {
     .await;
     assert_eq!(
         applied.expect(303).headers["location"],
-        "/page/stacks/shop/releases"
+        "/page/stacks/shop/overview?follow=release&name=shop&number=2"
     );
     assert_eq!(environment(&server), ["LEVEL=info", "PASSWORD=$econd"]);
     assert_eq!(server.control.state().secrets().count(), 1);

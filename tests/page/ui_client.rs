@@ -1,6 +1,8 @@
 //! A minimal HTTP client for the web UI. It keeps a cookie and submits forms, but does not follow
 //! redirects.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -8,10 +10,12 @@ use hyper::http::request::Builder;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use testhosts::LocalNode;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::harness::{Server, TestResponse, WAIT_LIMIT, encoded};
+use crate::cluster::helpers;
 
 pub(super) struct UiClient {
     /// `127.0.0.1:PORT`
@@ -57,6 +61,38 @@ impl UiClient {
         let (mut client, code) = Self::with_sign_in_code(server, role).await;
         client.sign_in(&code).await.expect(303);
         client
+    }
+
+    /// Returns an operator who is signed in to a daemon.
+    pub(super) async fn on(node: &LocalNode) -> Self {
+        let links = helpers::run(node, "ui --role operator");
+        let link = links.lines().find(|link| link.starts_with("http://"));
+        let (mut client, code) = Self::with_link(link.unwrap());
+        client.sign_in(&code).await.expect(303);
+        client
+    }
+
+    /// Follows the redirect of a change until it has ended. Returns its verdict and its page. A change whose
+    /// page follows nothing was complete at once.
+    pub(super) async fn verdict(&self, response: &TestResponse) -> (String, String) {
+        let mut location = response.headers["location"].to_str().unwrap().to_owned();
+        if location.starts_with("/page/warnings/") {
+            let page = text(&self.get(&location).await.expect(200));
+            location = attribute(&page, "<a class=\"button\" href=\"");
+        }
+        let deadline = Instant::now() + helpers::WAIT_LIMIT;
+        loop {
+            let page = text(&self.get(&location).await.expect(200));
+            if !location.contains("?follow=") {
+                return ("succeeded".to_owned(), page);
+            }
+            let verdict = attribute(&page, "data-verdict=\"");
+            if verdict != "in progress" {
+                return (verdict, page);
+            }
+            assert!(Instant::now() < deadline, "it has not ended: {page}");
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 
     /// Signs in with a code and stores the cookie.
@@ -129,6 +165,13 @@ pub(super) fn assert_shows(page: &str, texts: &[&str]) {
     for text in texts {
         assert!(page.contains(text), "{text:?} is missing in {page}");
     }
+}
+
+/// Checks the beginning of the page that a change has led to.
+#[track_caller]
+pub(super) fn assert_follows(response: &TestResponse, start: &str) {
+    let location = response.headers["location"].to_str().unwrap();
+    assert!(location.starts_with(start), "{location}");
 }
 
 pub(super) fn text(response: &TestResponse) -> String {

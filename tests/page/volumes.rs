@@ -213,10 +213,7 @@ async fn a_volume_shows_its_drill_and_backups_and_restores_one() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     let _offsite = backed_up(&local, checked_by(&["true"])).unwrap();
-    let links = run(node, "ui --role operator");
-    let link = links.lines().find(|link| link.starts_with("http://"));
-    let (mut client, code) = UiClient::with_link(link.unwrap());
-    client.sign_in(&code).await.expect(303);
+    let client = UiClient::on(node).await;
     let volume = "/page/volumes/shop_data";
     assert_shows(
         &text(&client.get(volume).await.expect(200)),
@@ -242,7 +239,12 @@ async fn a_volume_shows_its_drill_and_backups_and_restores_one() {
     assert_shows(&page, &[&restore, stored[0]["Lineage"].as_str().unwrap()]);
     assert_shows(
         &text(&client.get(&restore).await.expect(200)),
-        &["replaces all content", "shop_db"],
+        &[
+            "The backup of 2",
+            "replaces all content",
+            "is kept",
+            "shop_db",
+        ],
     );
     let token = client.token().await;
     let unknown = client
@@ -250,9 +252,17 @@ async fn a_volume_shows_its_drill_and_backups_and_restores_one() {
         .await;
     assert_shows(&text(&unknown.expect(404)), &["no backup with the ID"]);
     assert_eq!(fs::read_to_string(&row).unwrap(), "second");
-    client
-        .post(&restore, &format!("token={token}&id={id}"))
-        .await
-        .expect(200);
+    let form = format!("token={token}&id={id}&key=once");
+    let begun = client.post(&restore, &form).await.expect(303);
+    assert_eq!(client.verdict(&begun).await.0, "succeeded");
     assert_eq!(fs::read_to_string(&row).unwrap(), "first");
+
+    // The key is also the API's, so another session does not repeat it either.
+    fs::write(&row, "third").unwrap();
+    let other = UiClient::on(node).await;
+    let form = format!("token={}&id={id}&key=once", other.token().await);
+    other.post(&restore, &form).await;
+    let operations = node.api().get("/swarmr/v1/volume-operations").unwrap();
+    assert_eq!(operations.as_array().unwrap().len(), 1, "{operations}");
+    assert_eq!(fs::read_to_string(&row).unwrap(), "third");
 }

@@ -97,6 +97,15 @@ pub struct Drain {
     pub tasks: Vec<DrainingTask>,
 }
 
+impl Drain {
+    /// Returns whether it cannot finish until a user acts, because only tasks with data on the node keep it.
+    pub fn is_kept_by_data(&self) -> bool {
+        let has_data = |task: &DrainingTask| !(task.volume.is_empty() && task.directory.is_empty());
+        let stays = |task: &DrainingTask| task.global || (task.blocked && has_data(task));
+        self.deadline.is_none() && self.tasks.iter().any(has_data) && self.tasks.iter().all(stays)
+    }
+}
+
 /// A task that remains on a draining node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]

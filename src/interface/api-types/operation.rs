@@ -188,6 +188,11 @@ impl Operation {
         self.phase == OperationPhase::Ended
     }
 
+    /// Returns whether a client can stop waiting. After a failure, the services may wait for a node that is gone.
+    pub fn has_result(&self) -> bool {
+        self.has_ended() || (self.has_worked() && !self.error.is_empty())
+    }
+
     /// Returns its phase, or else `succeeded` or `failed`.
     pub fn status(&self) -> String {
         match self.phase {

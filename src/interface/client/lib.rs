@@ -15,6 +15,7 @@ pub mod deploy;
 mod drills;
 mod error;
 mod exchange;
+mod handover;
 mod json;
 mod managers;
 mod one_off;

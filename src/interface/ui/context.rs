@@ -24,7 +24,9 @@ use tokio::time::Instant;
 
 use crate::change::rehearsal::authorize_service;
 use crate::feed::Feed;
+use crate::outcome::{Follower, Outcome};
 use crate::route_data::{RouteCache, RouteData};
+use crate::stack::history::{History, HistoryCache};
 use crate::stored_backups::{self, BackupCache, Listing};
 use crate::view::View;
 
@@ -72,6 +74,9 @@ pub(crate) struct ViewData {
     pub(crate) coverage: Option<QueryResult<Vec<Coverage>>>,
     pub(crate) backups: Option<Listing>,
     pub(crate) routes: RouteData,
+    pub(crate) history: History,
+    /// Of the change that the query names.
+    pub(crate) outcome: Option<Outcome>,
     /// The initial lines of a streaming list.
     pub(crate) log: Vec<LogLine>,
     pub(crate) events: Vec<Event>,
@@ -86,6 +91,8 @@ pub(crate) struct NodeDataCache {
     usage: UsageCache,
     routes: RouteCache,
     backups: BackupCache,
+    history: HistoryCache,
+    pub(crate) follower: Follower,
 }
 
 #[derive(Debug, Default)]
@@ -173,11 +180,15 @@ impl ViewContext {
             usage,
             routes,
             backups,
+            history,
+            follower,
         } = cache;
-        let ((), routes, backups) = tokio::join!(
+        let ((), routes, backups, history, outcome) = tokio::join!(
             usage.refresh(api_client, view, query),
             routes.fetch(api_client, view),
-            backups.fetch(api_client, view, query)
+            backups.fetch(api_client, view, query),
+            history.fetch(api_client, view),
+            follower.fetch(api_client, query)
         );
         let state = api_client.state();
         Self {
@@ -192,6 +203,8 @@ impl ViewContext {
                 coverage: usage.coverage.clone(),
                 backups,
                 routes,
+                history,
+                outcome,
                 ..ViewData::default()
             },
             now: api_client.now(),

@@ -3,7 +3,8 @@
 //! A request arrives from [`swarmr_http_server`] as a [`UiRequest`]. `auth` authenticates it, `view` renders
 //! the view from a `context`, `layout` wraps it in a page, and `live` pushes later changes. `feed`
 //! streams logs and events. Each action in `change` is an API request, which is authorized like any
-//! other client's. `stack` deploys and rolls back stacks, `backup` downloads volumes, `restore` restores their backups, and `shell` opens a shell in a task's container.
+//! other client's. `submissions` carries each form out once, and `outcome` follows it to its end.
+//! `stack` deploys, rolls back and removes stacks, `backup` downloads volumes, and `shell` opens a shell in a task's container.
 //!
 //! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `ViewContext`
 //! to a `RenderedView`.
@@ -19,15 +20,16 @@ mod feed;
 mod layout;
 mod live;
 mod login;
+mod outcome;
 mod parts;
 mod reply;
-mod restore;
 mod route_data;
 mod search;
 mod shell;
 mod sign_in;
 mod stack;
 mod stored_backups;
+mod submissions;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -47,23 +49,25 @@ use swarmr_state::FindError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::auth::{Authenticator, UiUser};
-use self::change::{Change as _, VolumeChange, file, form, object, secret};
+use self::change::{Change as _, VolumeChange, file, form, object, operation, secret};
 use self::context::ViewContext;
 use self::feed::Feed;
 use self::layout::Layout;
 use self::parts::find_volume;
+use self::submissions::Submissions;
 use self::view::View;
 
 /// Number of streams, and of shells, that only admins may open.
 const RESERVED: usize = 16;
 
 /// The web UI's handler, to which the API server passes browser requests.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct WebUi {
     authenticator: Arc<Authenticator>,
     /// Limits concurrent streaming responses.
     stream_permits: Arc<Semaphore>,
     shells: Arc<Semaphore>,
+    submissions: Arc<Submissions>,
 }
 
 impl Default for WebUi {
@@ -72,6 +76,7 @@ impl Default for WebUi {
             authenticator: Arc::new(Authenticator::new()),
             stream_permits: Arc::new(Semaphore::new(live::MAX_STREAMS)),
             shells: Arc::new(Semaphore::new(shell::SHELLS_MAX)),
+            submissions: Arc::default(),
         }
     }
 }
@@ -114,7 +119,7 @@ impl UiHandler for WebUi {
             "POST" if !Authenticator::passes_csrf_check(&ui_request, &ui_user) => {
                 login::csrf_failure()
             }
-            "POST" => self.handle_form(&ui_user, &ui_request, parts).await,
+            "POST" => self.submit(&ui_user, ui_request, parts).await,
             _ => missing(&ui_user, "The web UI supports only GET and POST requests."),
         }
     }
@@ -155,14 +160,16 @@ impl WebUi {
                 };
             }
             ["volumes", name, "restore"] => {
-                return match (
-                    find_volume(&ui_user.api_client.state(), name),
-                    restore::parse(&ui_request.query),
-                ) {
-                    (Ok(name), Some(request)) => restore::confirm(ui_user, name, &request, None),
-                    _ => missing(ui_user, "There is no such backup."),
-                };
+                return operation::restore(ui_user, &ui_request, name, &ui_request.query).await;
             }
+            ["volumes", name, "failover"] => {
+                return operation::fail_over(ui_user, &ui_request, name).await;
+            }
+            ["stacks", name, "remove"] => return stack::remove::respond(ui_user, name, None).await,
+            ["stacks", name, "restore"] => {
+                return stack::restore::respond(ui_user, name, &ui_request.query, false).await;
+            }
+            ["warnings", id] => return self.submissions.warnings(ui_user, id),
             ["find"] => return search::answer(ui_user, &ui_request.query).await,
             // A form's script asks before it submits, to learn whether the session has ended.
             ["session"] => return reply::plain("text/plain", whole(ui_user.token.clone())),
@@ -188,7 +195,25 @@ impl WebUi {
         }
     }
 
-    /// Handles a form that has passed the CSRF check.
+    /// Handles a form that has passed the CSRF check, once if it has a key.
+    async fn submit(
+        &self,
+        ui_user: &UiUser,
+        ui_request: UiRequest,
+        parts: &[&str],
+    ) -> Response<Body> {
+        let Some(id) = submissions::identify(ui_user, &ui_request) else {
+            return self.handle_form(ui_user, &ui_request, parts).await;
+        };
+        let (ui, submitter) = (self.clone(), ui_user.clone());
+        let owned: Vec<String> = parts.iter().map(|it| (*it).to_owned()).collect();
+        let work = async move {
+            let parts: Vec<&str> = owned.iter().map(String::as_str).collect();
+            ui.handle_form(&submitter, &ui_request, &parts).await
+        };
+        self.submissions.once(ui_user, id, Box::pin(work)).await
+    }
+
     async fn handle_form(
         &self,
         ui_user: &UiUser,
@@ -198,10 +223,16 @@ impl WebUi {
         match parts {
             ["logout"] => return login::sign_out(&self.authenticator, ui_request).await,
             ["volumes", name, "restore"] => {
-                return match restore::parse(&ui_request.form) {
-                    Some(request) => restore::apply(ui_user, name, &request).await,
-                    None => missing(ui_user, "There is no such backup."),
-                };
+                return operation::restore(ui_user, ui_request, name, &ui_request.form).await;
+            }
+            ["volumes", name, "failover"] => {
+                return operation::fail_over(ui_user, ui_request, name).await;
+            }
+            ["stacks", name, "remove"] => {
+                return stack::remove::respond(ui_user, name, Some(&ui_request.form)).await;
+            }
+            ["stacks", name, "restore"] => {
+                return stack::restore::respond(ui_user, name, &ui_request.form, true).await;
             }
             ["stacks", "deploy"] => return stack::deploy::submit(ui_user, &ui_request.form).await,
             ["stacks", name, "releases", to, "rollback"] => {

@@ -22,6 +22,7 @@ use tokio::time::sleep;
 use crate::auth::{Authenticator, UiUser};
 use crate::context::{NodeDataCache, ViewContext};
 use crate::layout::parts;
+use crate::outcome::POLL_PERIOD;
 use crate::parts::{RenderedView, path};
 use crate::reply;
 use crate::view::View;
@@ -117,9 +118,14 @@ impl LiveStream {
     /// a keep-alive.
     async fn next(&mut self) -> Option<String> {
         if self.sent.is_some() {
+            let refresh = if self.cache.follower.is_pending() {
+                POLL_PERIOD
+            } else {
+                REFRESH
+            };
             tokio::select! {
                 changed = self.states.changed() => changed.ok()?,
-                () = sleep(REFRESH) => {}
+                () = sleep(refresh) => {}
             }
         }
         // All subscribers wake at once, so add jitter to spread out their rendering.

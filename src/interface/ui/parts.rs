@@ -237,6 +237,15 @@ pub(crate) fn stack_path(stack: &str) -> String {
     path(&["stacks", stack, "overview"])
 }
 
+/// Returns the path of the page that restores a snapshot. Without an ID, the user chooses there.
+pub(crate) fn restore_path(stack: &str, snapshot: &str) -> String {
+    format!(
+        "{}?id={}",
+        path(&["stacks", stack, "restore"]),
+        encode(snapshot)
+    )
+}
+
 pub(crate) fn logs_path(sources: &str) -> String {
     format!("{}?of={}", path(&["logs"]), encode(sources))
 }

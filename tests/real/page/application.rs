@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use testhosts::{Local, LocalNode};
 
-use super::{ENTER, activate, fill, inspect, run};
+use super::{ENTER, activate, fill, inspect, run, wait_for_success};
 use crate::cluster::drills::{backed_up, checked_by};
 use crate::page::browser::Browser;
 
@@ -84,7 +84,7 @@ fn extended_backups_are_shown_and_restored() -> Result<()> {
     browser.wait_for_text("replaces all content")?;
     inspect(&browser, "restore")?;
     browser.run("document.querySelector('button.main').click()")?;
-    browser.wait_for_text("Backup restored")?;
+    wait_for_success(&browser)?;
     ensure!(fs::read_to_string(&row)? == "first");
     inspect(&browser, "restored")
 }
@@ -145,11 +145,12 @@ fn hides_credentials(browser: &Browser, base: &str) -> Result<()> {
 fn rotates_a_secret(browser: &Browser, base: &str) -> Result<()> {
     browser.goto(&format!("{base}{PAGE}"))?;
     activate(browser, "Rotate")?;
-    browser.wait_for_text("rolling update: shop-staging_web")?;
+    browser.wait_for_text("the services that use it: shop-staging_web")?;
     fill(browser, &[("content", "second")])?;
     inspect(browser, "rotate")?;
     activate(browser, "Rotate secret")?;
-    browser.wait_for_text("Version\n2")
+    wait_for_success(browser)?;
+    browser.wait_for_text("version 2")
 }
 
 fn redeploys_without_input(browser: &Browser, base: &str) -> Result<()> {
@@ -163,10 +164,10 @@ fn redeploys_without_input(browser: &Browser, base: &str) -> Result<()> {
     browser.press(ENTER)?;
     browser.wait_for_text("image web:1 to web:2")?;
     activate(browser, "Deploy")?;
-    browser.wait_for_text("Release 2\tsucceeded")?;
+    wait_for_success(browser)?;
     // The release that the web UI has recorded serves as well.
     activate(browser, "Redeploy")?;
-    browser.wait_for_text("files of release 2")?;
+    browser.wait_for_text("files of release 3")?;
     activate(browser, "Preview")?;
     browser.wait_for_text("No changes.")
 }

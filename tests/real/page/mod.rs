@@ -339,6 +339,16 @@ fn fill(browser: &Browser, fields: &[(&str, &str)]) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the page reports that the change which it follows has succeeded.
+fn wait_for_success(browser: &Browser) -> Result<()> {
+    eventually("the change succeeds", WAIT_LIMIT, || {
+        let verdict = browser
+            .run("return document.querySelector('[data-verdict]')?.dataset.verdict ?? null")?;
+        ensure!(verdict == "succeeded", "{verdict}");
+        Ok(())
+    })
+}
+
 /// Presses the button or link with this text by keyboard.
 fn activate(browser: &Browser, text: &str) -> Result<()> {
     browser.run(&format!(

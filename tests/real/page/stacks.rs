@@ -92,7 +92,7 @@ fn redeploys(browser: &Browser, node: &LocalNode) -> Result<()> {
     );
     inspect(browser, "redeploy-preview")?;
     activate(browser, "Deploy")?;
-    browser.wait_for_text("4 releases")?;
+    browser.wait_for_text("Release 4 of shop")?;
     let service = node.api().get("/services/shop_web")?;
     let container = &service["Spec"]["TaskTemplate"]["ContainerSpec"];
     ensure!(

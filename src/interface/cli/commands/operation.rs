@@ -167,13 +167,8 @@ pub(crate) async fn follow_with(
         // A closed pipe must not decide the exit code.
         drop(report_work(&operation));
     }
-    if !flags.detach {
-        // After a failure, the services may wait for a node that is gone.
-        let has_result =
-            |it: &Operation| it.has_ended() || (it.has_worked() && !it.error.is_empty());
-        if !has_result(&operation) {
-            operation = watch(context, id, &wait, has_result).await?;
-        }
+    if !flags.detach && !operation.has_result() {
+        operation = watch(context, id, &wait, Operation::has_result).await?;
     }
     if operation.error.is_empty() {
         Ok(operation)

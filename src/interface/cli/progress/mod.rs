@@ -151,7 +151,9 @@ struct Watcher<'a> {
 impl Watcher<'_> {
     /// Polls once. Returns `Some` with the outcome when the wait is over.
     async fn step(&mut self) -> Result<Option<Result<(), Failure>>, Failure> {
-        let polled = self.watch.poll(&self.context.client, self.started.elapsed());
+        let polled = self
+            .watch
+            .poll(&self.context.client, self.started.elapsed());
         let progress = match polled.await.map_err(Failure::from) {
             Ok(progress) => progress,
             // A leader election may be in progress. The poll is read-only, so retrying is safe.
@@ -169,28 +171,47 @@ impl Watcher<'_> {
         let (exit, advice) = match &progress.status {
             WaitStatus::Waiting => return Ok(None),
             WaitStatus::Converged | WaitStatus::AwaitsPromotion(_) => return Ok(Some(Ok(()))),
-            WaitStatus::Paused(_) => (Exit::RolledBack, Some(format!(
-                "\"swarmr service ps {service}\" shows the cause. Fix it with \"swarmr service update \
+            WaitStatus::Paused(_) => (
+                Exit::RolledBack,
+                Some(format!(
+                    "\"swarmr service ps {service}\" shows the cause. Fix it with \"swarmr service update \
                  {service}\", or roll back with \"swarmr service rollback {service}\"."
-            ))),
+                )),
+            ),
             WaitStatus::RollbackPaused(_) => (Exit::RolledBack, None),
-            WaitStatus::RunEnded(_) => (Exit::JobFailed, Some(format!(
-                "\"swarmr service ps {service}\" shows the failed tasks, and \"swarmr service logs \
+            WaitStatus::RunEnded(_) => (
+                Exit::JobFailed,
+                Some(format!(
+                    "\"swarmr service ps {service}\" shows the failed tasks, and \"swarmr service logs \
                  {service}\" their output. \"swarmr service run-now {service}\" runs the job again."
-            ))),
-            WaitStatus::TaskFailed(_) => (Exit::JobFailed, Some(format!(
-                "\"swarmr service ps {service}\" shows the task. Retry with \"swarmr service restart {service}\"."
-            ))),
-            WaitStatus::RolledBack(_) => (Exit::RolledBack, Some(format!(
-                "The service runs its previous spec. \"swarmr service ps {service}\" shows what failed."
-            ))),
-            WaitStatus::CrashLoop(_) => (Exit::Error, Some(format!(
-                "\"swarmr logs {service}\" shows its output. It is restarted until you update the service, or \
+                )),
+            ),
+            WaitStatus::TaskFailed(_) => (
+                Exit::JobFailed,
+                Some(format!(
+                    "\"swarmr service ps {service}\" shows the task. Retry with \"swarmr service restart {service}\"."
+                )),
+            ),
+            WaitStatus::RolledBack(_) => (
+                Exit::RolledBack,
+                Some(format!(
+                    "The service runs its previous spec. \"swarmr service ps {service}\" shows what failed."
+                )),
+            ),
+            WaitStatus::CrashLoop(_) => (
+                Exit::Error,
+                Some(format!(
+                    "\"swarmr logs {service}\" shows its output. It is restarted until you update the service, or \
                  remove it with \"swarmr service rm {service}\"."
-            ))),
-            WaitStatus::ClosedPort(_) => (Exit::TimedOut, Some(
-                "Check the route's port, and that the application listens on 0.0.0.0.".to_owned(),
-            )),
+                )),
+            ),
+            WaitStatus::ClosedPort(_) => (
+                Exit::TimedOut,
+                Some(
+                    "Check the route's port, and that the application listens on 0.0.0.0."
+                        .to_owned(),
+                ),
+            ),
         };
         let failure = Failure::new(exit, progress.status.failure().unwrap_or_default());
         Ok(Some(Err(match advice {
@@ -221,4 +242,3 @@ impl Watcher<'_> {
         ))
     }
 }
-

@@ -14,17 +14,17 @@ use crate::{Client, ClientError, api};
 
 /// The names of the selector services and network policies that have a stack's label.
 #[derive(Debug)]
-pub struct StackObjects {
+pub(super) struct StackObjects {
     selectors: Vec<String>,
     policies: Vec<String>,
 }
 
 impl StackObjects {
-    pub fn has_policies(&self) -> bool {
+    pub(super) fn has_policies(&self) -> bool {
         !self.policies.is_empty()
     }
 
-    pub async fn of(client: &Client, stack: &str) -> Result<Self, ClientError> {
+    pub(super) async fn of(client: &Client, stack: &str) -> Result<Self, ClientError> {
         let is_in_stack = |labels: &Labels| labels.get(NAMESPACE).is_some_and(|it| it == stack);
         let mut selectors: Vec<SelectorService> = list(client, ObjectKind::SelectorService).await?;
         selectors.retain(|selector| is_in_stack(&selector.spec.labels));
@@ -46,7 +46,7 @@ pub(super) async fn list<T: DeserializeOwned>(
 }
 
 /// Removes a stack's selector services and network policies.
-pub async fn remove_stack_objects(
+pub(super) async fn remove_stack_objects(
     client: &Client,
     stack: &str,
     change_log: &mut ChangeLog<'_>,

@@ -5,14 +5,109 @@ use std::time::Duration;
 
 use swarmr_api_types::Service;
 
-use super::DeployError;
 use super::change::{ChangeLog, Verb};
-use crate::{Client, ClientError, api};
+use super::files::{Kind, ListedFile};
+use super::objects::{StackObjects, remove_stack_objects};
+use super::{DeployError, label_of, stack_services};
+use crate::{Client, ClientError, api, filters};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
+/// The default time for the tasks of a removed stack to stop. It exceeds any common grace period.
+pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The result of removing a stack.
+#[derive(Debug)]
+pub struct Removed {
+    pub services: Vec<Service>,
+    /// One for each other object that remains.
+    pub errors: Vec<DeployError>,
+}
+
+/// Removes a stack's services, and its other objects once the tasks have stopped. Volumes stay. Without a
+/// `timeout`, it waits only if the stack has policies.
+pub async fn remove_stack(
+    client: &Client,
+    stack: &str,
+    timeout: Option<Duration>,
+    keeps_volumes: bool,
+    change_log: &mut ChangeLog<'_>,
+) -> Result<Removed, DeployError> {
+    let services = stack_services(client, stack).await?;
+    let filters = filters(&[label_of(stack)]).unwrap_or_default();
+    let query = [("filters", filters.as_str())];
+    let networks = client.call(api::networks::list().query(&query)).await?;
+    let request = api::secrets::list().query(&query).decode_as();
+    let mut secrets: Vec<ListedFile> = client.call(request).await?;
+    if keeps_volumes && !secrets.is_empty() {
+        let kept = irreplaceable_secrets(client, stack, &query).await?;
+        secrets.retain(|secret| !kept.contains(&secret.spec.name));
+        for name in kept {
+            change_log.say(&format!(
+                "Keeping secret {name}: it was rotated, and the stack's volumes may need it"
+            ));
+        }
+    }
+    let request = api::configs::list().query(&query).decode_as();
+    let configs: Vec<ListedFile> = client.call(request).await?;
+    // Policies must outlast the tasks that they protect, even with `--detach`.
+    let has_policies = StackObjects::of(client, stack).await?.has_policies();
+    let timeout = timeout.or(has_policies.then_some(REMOVAL_TIMEOUT));
+    // One-off commands would keep the stack's networks and volumes in use.
+    let mut one_offs = client.call(api::services::list()).await?;
+    one_offs.retain(|job| job.spec.is_one_off() && job.spec.original_stack() == Some(stack));
+    remove_services(client, one_offs, timeout, change_log).await?;
+    remove_services(client, services.clone(), timeout, change_log).await?;
+    let mut errors = Vec::new();
+    if let Err(error) = remove_stack_objects(client, stack, change_log).await {
+        errors.push(error);
+    }
+    let mut objects = Vec::new();
+    for (kind, files) in [(Kind::Secret, secrets), (Kind::Config, configs)] {
+        objects.extend(
+            files
+                .into_iter()
+                .map(|it| (kind.path(), it.id, it.spec.name)),
+        );
+    }
+    objects.extend(
+        networks
+            .into_iter()
+            .filter(|it| it.scope == "swarm")
+            .map(|it| ("networks", it.id, it.name)),
+    );
+    for (kind, id, name) in objects {
+        if let Err(error) = remove_object(client, kind, &id, &name, change_log).await {
+            errors.push(error);
+        }
+    }
+    Ok(Removed { services, errors })
+}
+
+/// Returns the rotated secrets among those that `query` lists, if the stack has volumes. No file of the
+/// project has their values.
+async fn irreplaceable_secrets(
+    client: &Client,
+    stack: &str,
+    query: &[(&str, &str)],
+) -> Result<Vec<String>, ClientError> {
+    let mut secrets = client.call(api::secrets::list().query(query)).await?;
+    secrets.retain(|secret| secret.swarmr.is_some());
+    if !secrets.is_empty() {
+        let list = client.call(api::volumes::list()).await?;
+        let prefix = format!("{stack}_");
+        if !list
+            .volumes
+            .iter()
+            .any(|volume| volume.name.starts_with(&prefix))
+        {
+            secrets.clear();
+        }
+    }
+    Ok(secrets.into_iter().map(|secret| secret.spec.name).collect())
+}
 
 /// Removes one secret, config or network. Succeeds if it no longer exists.
-pub async fn remove_object(
+async fn remove_object(
     client: &Client,
     kind: &str,
     id: &str,
@@ -38,7 +133,7 @@ pub(super) fn ignore_not_found(reply: Result<(), ClientError>) -> Result<(), Dep
 
 /// Removes services in reverse dependency order. After each group, waits up to `timeout` for its tasks
 /// to be removed. Does not wait if `timeout` is `None`.
-pub async fn remove_services(
+async fn remove_services(
     client: &Client,
     mut services: Vec<Service>,
     timeout: Option<Duration>,

@@ -77,6 +77,14 @@ impl Operation {
         }
     }
 
+    /// Waits for the update or the rollback that was `paused`.
+    pub fn resume(paused: Option<&UpdateStatus>) -> Self {
+        Self {
+            rollback_requested: paused.is_some_and(|it| it.state.is_rollback()),
+            ..Self::update(None)
+        }
+    }
+
     #[must_use]
     pub fn awaiting_completion(self) -> Self {
         Self {
@@ -134,7 +142,11 @@ impl ServiceWatch {
     }
 
     /// Reads the service's state. `elapsed` is the time since the change.
-    pub async fn poll(&mut self, client: &Client, elapsed: Duration) -> Result<Progress, ClientError> {
+    pub async fn poll(
+        &mut self,
+        client: &Client,
+        elapsed: Duration,
+    ) -> Result<Progress, ClientError> {
         let (service, snapshot) = self.snapshot(client).await?;
         if let Some(schedule) = service.spec.schedule()
             && self.operation.run.is_none()
@@ -167,7 +179,10 @@ impl ServiceWatch {
         // During an update, its failure policy decides.
         if status == WaitStatus::Waiting && snapshot.update.is_none() {
             let closed_port = || closed_port(&service, &snapshot, elapsed);
-            status = self.crash_loop(&snapshot).or_else(closed_port).unwrap_or(status);
+            status = self
+                .crash_loop(&snapshot)
+                .or_else(closed_port)
+                .unwrap_or(status);
         }
         let notes = match &status {
             // Closed ports, and images that could not be refreshed.
@@ -179,7 +194,11 @@ impl ServiceWatch {
             WaitStatus::AwaitsPromotion(message) => vec![format!("service {message}")],
             _ => Vec::new(),
         };
-        Ok(Progress { lines, notes, status })
+        Ok(Progress {
+            lines,
+            notes,
+            status,
+        })
     }
 
     /// A migration that is still running may yet fail, and managers of 0.3.0 do not say that it is one.
@@ -227,7 +246,6 @@ impl ServiceWatch {
         let snapshot = snapshot(&service, &tasks, &nodes, &self.operation);
         Ok((service, snapshot))
     }
-
 }
 
 /// A new service has no update that could fail at its progress deadline.
@@ -237,8 +255,12 @@ fn closed_port(service: &Service, snapshot: &Snapshot, elapsed: Duration) -> Opt
         return None;
     }
     let mut tasks = snapshot.tasks.iter();
-    let task = tasks.find(|it| it.state == "starting" && it.reason == Some(TaskReason::AwaitingPort))?;
-    Some(WaitStatus::ClosedPort(format!("timed out after {deadline} of {}", task.error)))
+    let task =
+        tasks.find(|it| it.state == "starting" && it.reason == Some(TaskReason::AwaitingPort))?;
+    Some(WaitStatus::ClosedPort(format!(
+        "timed out after {deadline} of {}",
+        task.error
+    )))
 }
 
 /// Describes when a schedule's next run is due.

@@ -123,9 +123,6 @@ field?.form.addEventListener("keydown", (event) => {
     all[all.indexOf(document.activeElement) + step]?.focus();
 });
 
-// A confirmation is that of the previewed choice, so another choice takes it away.
-document.getElementById("chooser")?.addEventListener("input", () => document.getElementById("confirm")?.remove());
-
 // Sends a form with long texts only within a session, so that they are not lost to the sign-in page.
 let checkedForm = null;
 let isChecking = false;

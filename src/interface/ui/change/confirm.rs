@@ -3,16 +3,14 @@
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::planning::format_dry_run;
-use swarmr_api_types::image::ImageRemoved;
 use swarmr_api_types::planning::DryRun;
-use swarmr_api_types::route::Route;
 use swarmr_http_server::{Body, InProcessClient, Refusal, UiRequest};
 
-use super::{Choice, PendingChange, rehearsal};
+use super::after::carry_out;
+use super::{After, Choice, PendingChange, rehearsal};
 use crate::auth::UiUser;
 use crate::layout::Layout;
 use crate::parts::message;
-use crate::reply;
 
 /// Maximum number of dry-run steps shown. There may be thousands.
 const STEPS: usize = 100;
@@ -27,9 +25,24 @@ impl PendingChange {
         }
     }
 
-    /// Returns whether the change removes an object.
+    /// Returns whether the change removes an object or loses data.
     fn removes(&self) -> bool {
         self.method == Method::DELETE
+            || matches!(
+                self.after,
+                After::Operation {
+                    loses_data: true,
+                    ..
+                }
+            )
+    }
+
+    /// Returns the value that the user has chosen.
+    fn chosen(&self) -> Option<String> {
+        match self.choice.as_ref()? {
+            Choice::Replicas(replicas) => Some(replicas.to_string()),
+            Choice::Node { selected, .. } => selected.map(|it| it.to_string()),
+        }
     }
 }
 
@@ -56,37 +69,18 @@ pub(crate) async fn apply(
             Ok(Markup::default()),
         );
     }
-    let method = plan.method.clone();
-    let body = plan.body.clone();
-    let key = ui_request.form.get("key");
-    let api_client = &ui_user.api_client;
-    let response = api_client.change(method, &plan.target, body, key).await;
-    match response.and_then(|response| check_response(&plan, &response)) {
-        Ok(()) => reply::redirect(&plan.after),
+    let form = &ui_request.form;
+    // A choice that was changed after the preview gets its own.
+    let previewed = form.get("previewed");
+    if form.get("do") == Some("preview")
+        || previewed.is_some_and(|it| Some(it) != plan.chosen().as_deref())
+    {
+        return show_confirmation(ui_user, &plan).await;
+    }
+    match carry_out(&ui_user.api_client, &plan, form.get("key")).await {
+        Ok(response) => response,
         Err(refusal) => confirmation_page(ui_user, &plan, refusal.status, Err(refusal)),
     }
-}
-
-/// Fails if the API has answered with a success, but names nodes on which the change failed.
-fn check_response(plan: &PendingChange, response: &[u8]) -> Result<(), Refusal> {
-    if !matches!(rehearsal::route_of(plan), Route::ImageRemove(_)) {
-        return Ok(());
-    }
-    let removed: ImageRemoved = serde_json::from_slice(response).unwrap_or_default();
-    if removed.errors.is_empty() {
-        return Ok(());
-    }
-    let errors = removed.errors.iter();
-    let mut lines: Vec<String> = errors
-        .map(|it| format!("Cannot remove it from node {}: {}", it.hostname, it.error))
-        .collect();
-    if !removed.nodes.is_empty() {
-        lines.push(format!("It was removed from {}.", removed.nodes.join(", ")));
-    }
-    Err(Refusal {
-        status: StatusCode::CONFLICT,
-        message: lines.join("\n"),
-    })
 }
 
 async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<Markup, Refusal> {
@@ -124,7 +118,7 @@ pub(super) async fn dry_run(
     Ok(format_dry_run(&dry_run))
 }
 
-fn confirmation_page(
+pub(super) fn confirmation_page(
     ui_user: &UiUser,
     plan: &PendingChange,
     status: StatusCode,
@@ -132,27 +126,35 @@ fn confirmation_page(
 ) -> Response<Body> {
     let denial = rehearsal::authorize(&ui_user.api_client, plan).err();
     let can_apply = outcome.is_ok() && denial.is_none() && !plan.needs_choice();
+    let result = match outcome {
+        Err(refusal) => html! {
+            p.refusal role="alert" { (message(&refusal.message)) }
+            // The form's version is stale after a conflict, and a reload would send it again.
+            @if denial.is_none() { p { a href="" { "Preview it again" } } }
+        },
+        Ok(preview) => html! {
+            @if let Some(denial) = &denial { p.refusal { "You cannot make this change: " (message(&denial.message)) } }
+            (preview)
+        },
+    };
     let body = html! {
         @if !plan.effect.is_empty() { p { (plan.effect) } }
-        @if let Some(choice) = &plan.choice { (chooser(choice)) }
-        @match outcome {
-            Err(refusal) => {
-                p.refusal role="alert" { (message(&refusal.message)) }
-                // The form's version is stale after a conflict, and a reload would send it again.
-                @if denial.is_none() { p { a href="" { "Preview it again" } } }
-            }
-            Ok(preview) => {
-                @if let Some(denial) = &denial { p.refusal { "You cannot make this change: " (message(&denial.message)) } }
-                (preview)
-            }
-        }
         @if can_apply {
-            form #confirm method="post" {
+            form.confirm method="post" {
                 input type="hidden" name="token" value=(ui_user.token);
                 input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
+                @if let Some(choice) = &plan.choice {
+                    input type="hidden" name="previewed" value=[plan.chosen()];
+                    p.tools { (chooser(choice)) button name="do" value="preview" { "Preview" } }
+                }
+                // The choice comes first, and so overrides its earlier value.
                 @for (name, value) in &plan.params { input type="hidden" name=(name) value=(value); }
+                (result)
                 button.main.removes[plan.removes()] { (plan.title) }
             }
+        } @else {
+            @if let Some(choice) = &plan.choice { form { (chooser(choice)) button { "Preview" } } }
+            (result)
         }
         p { a href=(plan.back) { "Cancel" } }
     };
@@ -170,20 +172,17 @@ pub(super) fn planned_steps(steps: &str) -> Markup {
 
 fn chooser(choice: &Choice) -> Markup {
     html! {
-        form #chooser {
-            @match choice {
-                Choice::Replicas(now) => label {
-                    "Replicas "
-                    input type="number" name="replicas" min="0" max="100000" required value=(now);
-                },
-                Choice::Node { nodes, selected, .. } => label {
-                    "Node "
-                    select name="node" required {
-                        @for (id, name) in nodes { option value=(id) selected[Some(*id) == *selected] { (name) } }
-                    }
-                },
-            }
-            button { "Preview" }
+        @match choice {
+            Choice::Replicas(now) => label {
+                "Replicas "
+                input type="number" name="replicas" min="0" max="100000" required value=(now);
+            },
+            Choice::Node { nodes, selected, .. } => label {
+                "Node "
+                select name="node" required {
+                    @for (id, name) in nodes { option value=(id) selected[Some(*id) == *selected] { (name) } }
+                }
+            },
         }
     }
 }

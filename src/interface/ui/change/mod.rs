@@ -1,11 +1,14 @@
 //! Changes that users can make in the web UI. Each is one API request, preceded by a confirmation
-//! page whose preview also comes from the API.
+//! page whose preview also comes from the API, and `after` leads to its outcome.
 
+mod after;
 mod confirm;
 pub(crate) mod file;
 pub(crate) mod form;
+mod maintenance;
 mod node;
 pub(crate) mod object;
+pub(crate) mod operation;
 pub(crate) mod rehearsal;
 mod removal;
 mod rotation;
@@ -16,7 +19,9 @@ mod volume;
 use hyper::Method;
 use maud::{Markup, html};
 
+pub(crate) use self::after::After;
 pub(crate) use self::confirm::{apply, show_confirmation};
+pub(crate) use self::maintenance::Maintenance;
 pub(crate) use self::node::NodeChange;
 pub(crate) use self::removal::Removal;
 pub(crate) use self::rotation::Rotation;
@@ -67,8 +72,25 @@ pub(crate) struct PendingChange {
     pub(crate) choice: Option<Choice>,
     /// The page to return to on cancellation.
     pub(crate) back: String,
-    /// The page to redirect to on success.
-    pub(crate) after: String,
+    pub(crate) after: After,
+}
+
+impl PendingChange {
+    /// Returns a `POST` without a body or a dry run, which begins and ends on `page`.
+    fn post(title: String, effect: String, target: String, page: String) -> Self {
+        Self {
+            title,
+            effect,
+            method: Method::POST,
+            target,
+            body: Vec::new(),
+            dry_run: None,
+            params: Vec::new(),
+            choice: None,
+            after: After::Page(page.clone()),
+            back: page,
+        }
+    }
 }
 
 /// What the user selects on the confirmation page, before the change can be previewed.
@@ -99,13 +121,16 @@ pub(crate) fn from_path(
     Ok(match kind {
         "services" => {
             let service = state.find_service(name)?;
-            ServiceChange::parse(path_segment, params).map(|change| change.plan(service, params))
+            ServiceChange::parse(path_segment, params)
+                .map(|change| change.plan(state, service, params))
         }
         "nodes" => {
             let node = state.find_node(name)?;
             NodeChange::parse(path_segment).map(|change| change.plan(node, params))
         }
         "volumes" => volume::plan(state, find_volume(state, name)?, path_segment, params)?,
+        "stacks" => Maintenance::parse(path_segment).map(|change| change.plan(name)),
+        "operations" if path_segment == "cancel" => operation::cancel(state, name),
         "access" => {
             Rotation::parse(name, path_segment).and_then(|rotation| rotation.plan(state, params))
         }

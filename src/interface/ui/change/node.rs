@@ -7,7 +7,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Availability, Role};
 use swarmr_state::{Named as _, Node, State};
 
-use super::{Change, PendingChange};
+use super::{After, Change, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,7 +133,10 @@ impl NodeChange {
             dry_run: None,
             params: vec![("version", version)],
             choice: None,
-            after: back.clone(),
+            after: match self {
+                Self::Drain => After::Drain(id),
+                _ => After::Page(back.clone()),
+            },
             back,
         }
     }

@@ -61,7 +61,7 @@ pub(super) async fn try_out(
     })
 }
 
-pub(super) fn route_of(plan: &PendingChange) -> Route {
+fn route_of(plan: &PendingChange) -> Route {
     route(
         &plan.method,
         plan.target.split('?').next().unwrap_or_default(),

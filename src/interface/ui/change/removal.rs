@@ -6,7 +6,7 @@ use swarmr_client::{Request, api};
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::{FindError, Named, State};
 
-use super::{Change, PendingChange};
+use super::{After, Change, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,7 +164,11 @@ impl Removal {
             } else {
                 after.clone()
             },
-            after,
+            after: match self {
+                Self::Image => After::ImageRemoval,
+                Self::Node => After::NodeRemoval(id),
+                _ => After::Page(after),
+            },
         })
     }
 }

@@ -7,7 +7,7 @@ use swarmr_http_server::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
 
-use super::{Change, PendingChange};
+use super::{After, Change, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl Rotation {
             params: vec![("version", version)],
             choice: None,
             back: path(&["access"]),
-            after: path(&["access"]),
+            after: After::Page(path(&["access"])),
         })
     }
 }

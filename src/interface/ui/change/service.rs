@@ -3,15 +3,16 @@
 use hyper::Method;
 use swarmr_api_types as wire;
 use swarmr_client::api;
+use swarmr_client::watch::Operation;
 use swarmr_http_server::Query;
 use swarmr_spec::difference::differences;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Mode, ServiceSpec};
-use swarmr_state::Service;
 use swarmr_state::objects::service::Hold;
+use swarmr_state::{Service, State};
 
-use super::{Change, Choice, PendingChange};
+use super::{After, Change, Choice, PendingChange};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,9 +130,25 @@ impl ServiceChange {
         actions
     }
 
+    /// Returns what the command of the same name waits for.
+    fn after(self, state: &State, service: &Service) -> After {
+        let name = service.name().to_owned();
+        let before = wire::service::render(service, state).update_status;
+        let operation = match self {
+            Self::Pause | Self::Stop => return After::Page(path(&["services", &name])),
+            Self::Run => return After::Run(name),
+            Self::Scale | Self::Restart | Self::Start => Operation::update(before),
+            Self::Rollback(_) => Operation::rollback(before),
+            Self::Promote => Operation::update(None),
+            Self::Resume => Operation::resume(before.as_ref()),
+        };
+        After::Service(name, operation)
+    }
+
     /// Builds the request for a service.
-    pub(crate) fn plan(self, service: &Service, params: &Query) -> PendingChange {
+    pub(crate) fn plan(self, state: &State, service: &Service, params: &Query) -> PendingChange {
         let name = service.name();
+        let after = self.after(state, service);
         let id = service.id.to_string();
         let verb = self.path_segment();
         let action_target =
@@ -150,10 +167,10 @@ impl ServiceChange {
             params: Vec::new(),
             choice: None,
             back: path(&["services", name]),
-            after: path(&["services", name]),
+            after: after.clone(),
         };
         match self {
-            Self::Scale => scale(service, params),
+            Self::Scale => scale(service, params, after.clone()),
             Self::Restart => plan(
                 format!("Restart {name}"),
                 "All tasks will be replaced in a rolling update. The spec does not change.",
@@ -214,7 +231,7 @@ fn changes(service: &Service, revision: u64) -> String {
 
 /// Builds a scaling request. It is an update, so it is conditional on the version that the user
 /// saw.
-fn scale(service: &Service, params: &Query) -> PendingChange {
+fn scale(service: &Service, params: &Query, after: After) -> PendingChange {
     let name = service.name();
     let id = service.id.to_string();
     let current = match &service.spec.mode {
@@ -246,6 +263,6 @@ fn scale(service: &Service, params: &Query) -> PendingChange {
         params: fields,
         choice: Some(Choice::Replicas(requested.unwrap_or(current))),
         back: path(&["services", name]),
-        after: path(&["services", name]),
+        after,
     }
 }

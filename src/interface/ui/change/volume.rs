@@ -1,16 +1,16 @@
 //! Actions on a volume.
 
-use hyper::Method;
 use swarmr_api_types::format::natural;
+use swarmr_api_types::operation::OperationCreate;
 use swarmr_api_types::volume::{self, Volume};
 use swarmr_client::{Request, api};
 use swarmr_http_server::Query;
 use swarmr_spec::NodeId;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::volume::VolumeAction;
-use swarmr_state::{Command, FindError, Named as _, Op, Reply, State};
+use swarmr_state::{Command, Feature, FindError, Named as _, Op, Reply, State};
 
-use super::{Change, Choice, PendingChange};
+use super::{After, Change, Choice, PendingChange, operation};
 use crate::backup::has_data;
 use crate::parts::path;
 
@@ -20,6 +20,10 @@ pub(crate) enum VolumeChange {
     CancelMove,
     /// Has its own page, in [`crate::backup`].
     Backup,
+    /// Runs the volume's backup policy.
+    RunBackup,
+    /// Has its own preview, in [`operation`].
+    Failover,
 }
 
 impl Change for VolumeChange {
@@ -32,6 +36,8 @@ impl Change for VolumeChange {
             Self::Move => "move",
             Self::CancelMove => "cancel-move",
             Self::Backup => "backup",
+            Self::RunBackup => "backups",
+            Self::Failover => "failover",
         }
     }
 
@@ -39,7 +45,9 @@ impl Change for VolumeChange {
         match self {
             Self::Move => "Move",
             Self::CancelMove => "Cancel move",
-            Self::Backup => "Back up",
+            Self::Backup => "Download",
+            Self::RunBackup => "Back up now",
+            Self::Failover => "Fail over",
         }
         .to_owned()
     }
@@ -52,11 +60,17 @@ impl Change for VolumeChange {
 impl VolumeChange {
     /// Returns the actions that apply to the volume in its current state.
     pub(crate) fn applicable(volume: &Volume) -> Vec<Self> {
-        match (&volume.moving, volume.copies.iter().any(has_data)) {
-            (Some(_), _) => vec![Self::CancelMove],
-            (None, true) => vec![Self::Move, Self::Backup],
-            (None, false) => Vec::new(),
+        if volume.moving.is_some() {
+            return vec![Self::CancelMove];
         }
+        let mut actions = Vec::new();
+        if volume.copies.iter().any(has_data) {
+            actions.extend([Self::Move, Self::Backup]);
+            actions.extend(volume.backups.is_some().then_some(Self::RunBackup));
+        }
+        let replica = volume.replication.as_ref().and_then(|it| it.newest());
+        actions.extend(replica.map(|_| Self::Failover));
+        actions
     }
 
     fn request(self, name: &str) -> Request<()> {
@@ -64,18 +78,12 @@ impl VolumeChange {
     }
 
     fn pending(self, name: &str, title: String, effect: String) -> PendingChange {
-        PendingChange {
+        PendingChange::post(
             title,
             effect,
-            method: Method::POST,
-            target: self.request(name).target(),
-            body: Vec::new(),
-            dry_run: None,
-            params: Vec::new(),
-            choice: None,
-            back: path(&["volumes", name]),
-            after: path(&["volumes", name]),
-        }
+            self.request(name).target(),
+            path(&["volumes", name]),
+        )
     }
 }
 
@@ -94,6 +102,14 @@ pub(super) fn plan(
             "The data stays on its current node, and tasks that were stopped start there again."
                 .to_owned(),
         )),
+        "backups" => Some(PendingChange {
+            after: After::Backup(name.to_owned()),
+            ..VolumeChange::RunBackup.pending(
+                name,
+                format!("Back up volume {name} now"),
+                "The backup goes to the destination in the volume's policy.".to_owned(),
+            )
+        }),
         _ => None,
     })
 }
@@ -126,11 +142,23 @@ fn plan_move(state: &State, name: &str, params: &Query) -> Result<PendingChange,
     let outcome = simulate(state, name, node.id);
     let title = format!("Move volume {name} to {}", node.name_text());
     let effect = outcome.clone().unwrap_or_default();
+    let request = if state.supports(Feature::VolumeOperations) {
+        let create = OperationCreate::Move {
+            volume: name.to_owned(),
+            node: Some(id.clone()),
+            force: false,
+        };
+        operation::request(title, effect, &create, path(&["volumes", name]))
+    } else {
+        PendingChange {
+            target: VolumeChange::Move
+                .request(name)
+                .query(&[("node", &id)])
+                .target(),
+            ..VolumeChange::Move.pending(name, title, effect)
+        }
+    };
     Ok(PendingChange {
-        target: VolumeChange::Move
-            .request(name)
-            .query(&[("node", &id)])
-            .target(),
         params: vec![("node", id)],
         choice: Some(Choice::Node {
             nodes,
@@ -138,7 +166,7 @@ fn plan_move(state: &State, name: &str, params: &Query) -> Result<PendingChange,
             is_submitted: true,
             refusal: outcome.err(),
         }),
-        ..VolumeChange::Move.pending(name, title, effect)
+        ..request
     })
 }
 

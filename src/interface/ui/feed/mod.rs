@@ -54,6 +54,12 @@ pub(crate) enum Feed {
     Events(EventFilter),
 }
 
+/// Returns the beginnings and ends of alerts that this manager still has, oldest first.
+pub(crate) async fn past_alerts(api_client: &InProcessClient) -> Vec<Event> {
+    let filter = EventFilter::new(&Query::parse(Some("kind=alert")), String::new());
+    filter.last(api_client, usize::MAX).await
+}
+
 /// Returns the URL of the stream of new lines.
 pub(crate) fn href(ui_request: &UiRequest) -> String {
     format!("{}?of={}", path(&["feed"]), encode(&ui_request.target))

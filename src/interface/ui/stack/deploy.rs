@@ -13,7 +13,8 @@ use super::draft::{Converted, Draft};
 use super::page;
 use super::progress::{Progress, ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use crate::auth::UiUser;
-use crate::parts::{releases_path, stack_path};
+use crate::outcome::Subject;
+use crate::parts::stack_path;
 use crate::reply;
 
 /// The result of submitting the form.
@@ -111,8 +112,12 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     let applied = run(ui_user, &draft, &converted, form, DeployMode::Apply).await;
     match applied.result {
         Err(refusal) => outcome.refusal = Some(refusal),
-        Ok(_) if draft.base.is_some() => return reply::redirect(&releases_path(name)),
-        Ok(_) => return reply::redirect(&stack_path(name)),
+        Ok(Some(release)) => {
+            return reply::redirect(
+                &Subject::Release(name.to_owned(), release).on(&stack_path(name)),
+            );
+        }
+        Ok(None) => return reply::redirect(&stack_path(name)),
     }
     outcome.applied = Some(applied.progress);
     respond(outcome)

@@ -1,10 +1,14 @@
-//! Deploys stacks and rolls them back, each after a dry run, with the same code as `swarmr stack`.
+//! Deploys, rolls back, restores and removes stacks, each after a dry run, with the same code as `swarmr stack`.
 
 pub(crate) mod deploy;
 mod draft;
+pub(crate) mod history;
 mod page;
 mod progress;
+pub(crate) mod remove;
+pub(crate) mod restore;
 pub(crate) mod rollback;
+pub(crate) mod rotation;
 
 use swarmr_spec::remote::ClientRole;
 

@@ -29,6 +29,7 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>)
         (introduction(ui_user, draft))
         form.compose method="post" action={ (action) "#preview" } {
             input type="hidden" name="token" value=(ui_user.token);
+            input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
             @match &draft.base {
                 Some(base) => {
                     input type="hidden" name="stack" value=(draft.name);

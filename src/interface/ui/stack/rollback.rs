@@ -10,7 +10,8 @@ use super::progress::{ProgressLog, Run, carry_out, outdated_preview};
 use super::{ROLE, prefix};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
-use crate::parts::releases_path;
+use crate::outcome::Subject;
+use crate::parts::{releases_path, stack_path};
 use crate::reply;
 
 /// Previews the rollback to release `to` or, if the form was `submitted`, applies it.
@@ -35,8 +36,10 @@ pub(crate) async fn respond(
     let has_changes = !progress.changes.is_empty();
     let refusal = match last.result {
         Err(refusal) => Some(refusal),
-        Ok(release) if is_confirmed && release.is_some() => {
-            return reply::redirect(&releases_path(stack));
+        Ok(Some(release)) if is_confirmed => {
+            return reply::redirect(
+                &Subject::Release(stack.to_owned(), release).on(&stack_path(stack)),
+            );
         }
         Ok(_) => (submitted.is_some() && !is_confirmed && has_changes).then(outdated_preview),
     };
@@ -50,6 +53,7 @@ pub(crate) async fn respond(
             (progress.render())
             form method="post" {
                 input type="hidden" name="token" value=(ui_user.token);
+                input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
                 (progress.previewed_field())
                 div.buttons {
                     @if can_apply { button.main { "Roll back" } }

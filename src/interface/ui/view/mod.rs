@@ -33,6 +33,7 @@ mod stack;
 mod stacks;
 mod task;
 mod task_containers;
+mod timeline;
 mod traffic;
 mod volume;
 mod volumes;
@@ -152,8 +153,16 @@ impl View {
         })
     }
 
+    /// Renders the view, below the outcome of a change if it follows one. The change may have removed its object.
     pub(crate) fn render(&self, ctx: &ViewContext) -> Result<RenderedView, NotFound> {
-        let mut rendered = self.content(ctx)?;
+        let outcome = ctx.data.outcome.as_ref();
+        let mut rendered = match (self.content(ctx), outcome) {
+            (Err(_), Some(outcome)) => RenderedView::new(outcome.title(), Vec::new()),
+            (content, _) => content?,
+        };
+        if let Some(outcome) = outcome {
+            rendered.parts.insert(0, outcome.part());
+        }
         if ctx.is_stale() {
             rendered.parts.insert(0, stale_notice());
         }

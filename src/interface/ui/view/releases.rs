@@ -35,11 +35,13 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
             a.button href=(logs_path(stack)) { "Logs" }
         }
     };
+    let serving = current(&releases).filter(|it| it.status == ReleaseStatus::Succeeded);
+    let serving = serving.map(|it| it.release);
     let body = html! {
         @if !releases.is_empty() {
             table {
                 (head(&["Release", "Status", "Author", "Commit", "Time", "Actions"]))
-                tbody { @for release in &releases { (row(ctx, stack, release)) } }
+                tbody { @for release in &releases { (row(ctx, stack, release, serving == Some(release.release))) } }
             }
         } @else {
             p { "None yet. " code { "swarmr stack deploy" } " and the web UI record one whenever they change the stack." }
@@ -85,16 +87,28 @@ fn is_newest(ctx: &ViewContext, stack: &str, release: &StackRelease) -> bool {
     newest.is_some_and(|it| it.number == release.release)
 }
 
-fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
+/// Returns the release whose specs the stack has, or is returning to.
+pub(super) fn current(history: &[StackRelease]) -> Option<&StackRelease> {
+    let kept = history.iter().filter(|it| it.rollback.is_none());
+    kept.max_by_key(|it| it.release)
+}
+
+/// Renders nothing for the release that runs, or for one that has failed.
+pub(super) fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
+    let history = ctx.state.stack_history(stack).into_iter();
+    let mut later = history
+        .flat_map(|it| &it.releases)
+        .filter(|it| it.number > release.release);
+    let is_target = release.status != ReleaseStatus::Failed && later.any(|it| !it.was_rolled_back);
     let number = release.release.to_string();
     html! {
-        @if may_change(ctx, stack) && !is_newest(ctx, stack, release) {
+        @if may_change(ctx, stack) && is_target {
             a.button href=(path(&["stacks", stack, "releases", &number, "rollback"])) { "Roll back to " (number) }
         }
     }
 }
 
-fn row(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
+fn row(ctx: &ViewContext, stack: &str, release: &StackRelease, is_serving: bool) -> Markup {
     let number = release.release;
     html! {
         tr {
@@ -102,7 +116,7 @@ fn row(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
                 (release_link(stack, number, &format!("Release {number}")))
                 @if release.rollback_to.is_some() { p.detail { (release.cause()) } }
             }
-            td { (status_with_reason(release)) }
+            td { (status_with_reason(release)) @if is_serving { p.next { "Serves now." } } }
             td { (release.author) }
             td { @if let Some(git) = &release.git { code.unbroken { (git.short()) } } }
             td { (ago(release.created_at, ctx.now)) }

@@ -1,24 +1,28 @@
-//! The view of one stack as an application: its URLs, release, services, jobs, data and secrets.
+//! The view of one stack as an application: the release that serves, its URLs, services, jobs, timeline, data and secrets.
 
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use swarmr_api_types::format::{familiar_image, natural};
-use swarmr_api_types::release;
+use swarmr_api_types::release::{self, ReleaseStatus, StackRelease};
 use swarmr_api_types::service::status;
+use swarmr_compose::advice_with_keys;
 use swarmr_spec::file::{FileKind, SHIPPED_LABEL};
-use swarmr_state::Service;
+use swarmr_state::{Feature, Service};
 
 use super::files::files_of;
 use super::overview::progress;
 use super::services::{has_failed, published_ports, tasks_state, tone, trouble};
-use super::{NotFound, coverage, drills, jobs, releases, routes};
+use super::{NotFound, coverage, drills, jobs, releases, routes, timeline};
 use crate::change::secret::rotate_button;
+use crate::change::{Maintenance, button};
 use crate::context::ViewContext;
+use crate::outcome::{self, Subject};
 use crate::parts::{
     Part, RenderedView, Tone, ago, facts, head, links, logs_path, paginate, path, release_link,
-    releases_path, service_link, short_list, state,
+    releases_path, service_link, short_digests, short_list, state,
 };
+use crate::stack::prefix;
 
 /// Services and jobs per page.
 const ROWS: usize = 50;
@@ -37,22 +41,36 @@ pub(super) fn render(ctx: &ViewContext, stack: &str) -> Result<RenderedView, Not
         .iter()
         .copied()
         .partition(|service| is_job(ctx, service));
+    let history = release::list(&ctx.state, stack, ctx.now);
+    let maintenance = if ctx.state.is_stack_in_maintenance(stack) {
+        Maintenance::Off
+    } else {
+        Maintenance::On
+    };
     let actions = html! {
         p.buttons {
             @if releases::may_change(ctx, stack) { a.button href=(releases::redeploy_path(stack)) { "Redeploy" } }
             a.button href=(releases_path(stack)) { "Releases" }
             a.button href=(logs_path(stack)) { "Logs" }
+            @if ctx.state.supports(Feature::Maintenance) { (button(ctx.role_for(&prefix(stack)), &maintenance, stack)) }
+            @if releases::may_change(ctx, stack) { a.button href=(path(&["stacks", stack, "remove"])) { "Remove" } }
         }
     };
     let services = (!services.is_empty()).then(|| service_table(ctx, &services));
     let jobs = (!jobs.is_empty()).then(|| jobs::table(ctx, &jobs));
     let parts = vec![
         Part::plain("actions", actions),
-        Part::section("summary", "Summary", Some(summary(ctx, stack, &members))),
+        Part::section(
+            "summary",
+            "Summary",
+            Some(summary(ctx, stack, &members, &history)),
+        ),
+        failure(ctx, stack, &history),
         Part::section("urls", "URLs", urls(ctx)),
         Part::section("services", "Services", services),
         Part::section("jobs", "Jobs", jobs),
         Part::plain("pages", pages),
+        timeline::render(ctx, stack, &members, &history),
         coverage::of_services(ctx, &members),
         drills::of_stack(ctx, stack),
         Part::section("secrets", "Secrets", secrets(ctx, &members)),
@@ -89,32 +107,76 @@ pub(super) fn health(ctx: &ViewContext, members: &[&Service]) -> Markup {
     }
 }
 
-fn summary(ctx: &ViewContext, stack: &str, members: &[&Service]) -> Markup {
-    let mut rows = vec![("Tasks", health(ctx, members))];
-    let history = release::list(&ctx.state, stack, ctx.now);
-    if let Some(newest) = history.iter().max_by_key(|release| release.release) {
-        let link = release_link(
-            stack,
-            newest.release,
-            &format!("Release {}", newest.release),
-        );
-        let deployed = html! {
-            (ago(newest.created_at, ctx.now)) " by " (newest.author)
-            @if newest.rollback_to.is_some() { p.next { (newest.cause()) } }
+fn summary(
+    ctx: &ViewContext,
+    stack: &str,
+    members: &[&Service],
+    history: &[StackRelease],
+) -> Markup {
+    let link =
+        |it: &StackRelease| release_link(stack, it.release, &format!("Release {}", it.release));
+    let current = releases::current(history);
+    let succeeded = history
+        .iter()
+        .find(|it| it.status == ReleaseStatus::Succeeded);
+    // Until a release has succeeded, its predecessor serves wherever it has not been replaced.
+    let serving = current.map(|it| match it.status {
+        ReleaseStatus::Deploying => succeeded.unwrap_or(it),
+        _ => it,
+    });
+    let mut rows = Vec::new();
+    if let Some(serving) = serving {
+        let status = html! {
+            (link(serving)) " " (releases::status(serving.status))
+            @if serving.status == ReleaseStatus::Failed { p.next { "It was not rolled back, so the stack has its specs." } }
         };
+        let deployed = html! {
+            (ago(serving.created_at, ctx.now)) " by " (serving.author)
+            @if serving.rollback_to.is_some() { p.next { (serving.cause()) } }
+        };
+        let commit = html! { @if let Some(git) = &serving.git { code { (git.short()) } } };
         rows.extend([
-            (
-                "Newest release",
-                html! { (link) " " (releases::status_with_reason(newest)) },
-            ),
+            ("Serving", status),
             ("Deployed", deployed),
-            (
-                "Commit",
-                html! { @if let Some(git) = &newest.git { code { (git.short()) } } },
-            ),
+            ("Commit", commit),
         ]);
     }
+    let served = serving.map(|it| it.release);
+    if let Some(newest) = history.first().filter(|it| Some(it.release) != served) {
+        rows.push((
+            "Newest release",
+            html! { (link(newest)) " " (releases::status(newest.status)) },
+        ));
+    }
+    rows.push(("Tasks", health(ctx, members)));
+    if ctx.state.is_stack_in_maintenance(stack) {
+        rows.push(("Maintenance page", state(Tone::Busy, "on")));
+    }
     facts(&rows)
+}
+
+/// Renders why the newest release has failed, unless the page's outcome does.
+fn failure(ctx: &ViewContext, stack: &str, history: &[StackRelease]) -> Part {
+    let followed = Subject::parse(&ctx.query);
+    let failed = history.first().filter(|it| {
+        it.status == ReleaseStatus::Failed
+            && followed != Some(Subject::Release(stack.to_owned(), it.release))
+    });
+    let Some(release) = failed else {
+        return Part::section("failure", "", None);
+    };
+    let body = html! {
+        p.refusal { (short_digests(&advice_with_keys(&release.explanation()))) }
+        (outcome::log(&ctx.data.history.log))
+        @if let Some(failure) = &release.failure {
+            p.buttons { a.button href=(logs_path(&failure.service)) { "Logs of " (failure.service) } }
+        }
+    };
+    Part::section(
+        "failure",
+        &format!("Release {} failed", release.release),
+        Some(body),
+    )
 }
 
 fn urls(ctx: &ViewContext) -> Option<Markup> {

@@ -130,18 +130,13 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
     Ok(())
 }
 
-/// Returns whether a task stays until the user acts.
-fn is_pinned(task: &DrainingTask) -> bool {
-    task.global || (task.blocked && !(task.volume.is_empty() && task.directory.is_empty()))
-}
-
 /// Like [`blocked_by_volumes_error`], if a task is bound to a directory, which swarmr cannot move.
 fn blocked_by_directories_error(node: &str, drain: &Drain) -> Option<Failure> {
     let bound = drain.tasks.iter().filter(|task| !task.directory.is_empty());
     let bound: Vec<String> = bound
         .map(|it| format!("{} (with its directory {})", it.name, it.directory))
         .collect();
-    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(is_pinned) {
+    if bound.is_empty() || !drain.is_kept_by_data() {
         return None;
     }
     let text = format!(
@@ -163,7 +158,7 @@ fn blocked_by_volumes_error(node: &str, drain: &Drain) -> Option<Failure> {
     let bound: Vec<String> = bound
         .map(|it| format!("{} (volume {})", it.name, it.volume))
         .collect();
-    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(is_pinned) {
+    if bound.is_empty() || !drain.is_kept_by_data() {
         return None;
     }
     let text = format!(

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use swarmr_api_types::image::ImageHandover;
-use swarmr_client::api;
 
 use crate::connect::context::Context;
-use crate::output::failure::{Exit, Failure};
 
 /// The daemon waits 10 s in each request, so this allows more than the half hour that a copy may take.
 const REQUESTS_MAX: usize = 200;
@@ -22,18 +20,7 @@ impl Handover {
     pub(crate) async fn run(context: &Context, node: &str, wait: bool) -> Self {
         let mut handover = ImageHandover::default();
         for request in 0..REQUESTS_MAX {
-            let hand_over = api::nodes::hand_over_images(node).json(&());
-            handover = match context.client.call(hand_over).await.map_err(Failure::from) {
-                Ok(handover) => handover,
-                // The daemon is Docker, or the next request reports that the node is unknown.
-                Err(failure) if failure.exit == Exit::NotFound => return Self(Vec::new()),
-                Err(failure) => {
-                    return Self(vec![format!(
-                        "cannot check whether the node has the last copy of an image: {}",
-                        failure.message
-                    )]);
-                }
-            };
+            handover = context.client.hand_over_images(node).await;
             if !wait || !handover.is_copying {
                 break;
             }

@@ -48,14 +48,7 @@ pub(super) async fn promote(context: &Context, args: PromoteArgs) -> Result<(), 
 
 pub(super) async fn resume(context: &Context, args: ActionArgs) -> Result<(), Failure> {
     let before = request(context, &args.service, "resume", &[]).await?;
-    let rolls_back = before
-        .update_status
-        .is_some_and(|update| crate::output::word(&update.state).starts_with("rollback"));
-    let operation = if rolls_back {
-        Operation::rollback(None)
-    } else {
-        Operation::update(None)
-    };
+    let operation = Operation::resume(before.update_status.as_ref());
     wait(context, &args.service, operation, &args.progress).await
 }
 

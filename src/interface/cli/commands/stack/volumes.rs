@@ -57,29 +57,6 @@ pub(super) async fn remove(
     Failure::join(failures).map(|()| removed)
 }
 
-/// Returns the rotated secrets among those that `query` lists, if the stack has volumes. No file of the
-/// project has their values.
-pub(super) async fn irreplaceable_secrets(
-    context: &Context,
-    stack: &str,
-    query: &[(&str, &str)],
-) -> Result<Vec<String>, Failure> {
-    let mut secrets = context.call(api::secrets::list().query(query)).await?;
-    secrets.retain(|secret| secret.swarmr.is_some());
-    if !secrets.is_empty() {
-        let list = context.call(api::volumes::list()).await?;
-        let prefix = format!("{stack}_");
-        if !list
-            .volumes
-            .iter()
-            .any(|volume| volume.name.starts_with(&prefix))
-        {
-            secrets.clear();
-        }
-    }
-    Ok(secrets.into_iter().map(|secret| secret.spec.name).collect())
-}
-
 /// Returns whether the services mount a volume as the stack's and not as external, or `None` if they
 /// do not mount it.
 fn is_declared(stack: &str, services: &[Service], volume: &str) -> Option<bool> {

@@ -125,7 +125,9 @@ impl WaitStatus {
             Self::RollbackPaused(message) => format!("service rollback paused: {message}"),
             Self::RunEnded(message) | Self::ClosedPort(message) => message.clone(),
             Self::TaskFailed(error) => {
-                format!("a task has failed and its restart policy allows no further attempt: {error}")
+                format!(
+                    "a task has failed and its restart policy allows no further attempt: {error}"
+                )
             }
             Self::CrashLoop(error) => format!("a task keeps exiting: {error}"),
         })

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use swarmr_api_types::format::familiar_image;
 use swarmr_client::api;
 use swarmr_client::deploy::{pin, unpinned_warning};
+use swarmr_client::watch::Operation;
 use swarmr_http_server::{Body, InProcessClient, Query, Refusal};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::remote::ClientRole;
@@ -31,6 +32,7 @@ use super::confirm::dry_run;
 use super::rehearsal::authorize_service;
 use crate::auth::UiUser;
 use crate::live::digest;
+use crate::outcome::follow_service;
 use crate::parts::path;
 use crate::reply;
 
@@ -278,7 +280,13 @@ pub(crate) async fn submit(
             .change(Method::POST, &request, body, form.get("key"))
             .await
         {
-            Ok(_) => return reply::redirect(&result),
+            Ok(_) => {
+                let before = service
+                    .and_then(|it| swarmr_api_types::service::render(it, &state).update_status);
+                return reply::redirect(
+                    &follow_service(api, &spec.name, Operation::update(before)).await,
+                );
+            }
             Err(refusal) => outcome.refusal = Some(refusal),
         }
     } else {
