@@ -67,6 +67,7 @@ mod slots;
 mod snapshots;
 mod stack_clients;
 mod stack_history;
+mod stack_restores;
 mod stack_snapshots;
 mod stacks;
 mod tasks;

@@ -48,6 +48,7 @@ mod sources;
 mod ssh;
 mod sshd;
 mod stack;
+mod stack_restores;
 mod task_socket;
 mod timed;
 mod tools;

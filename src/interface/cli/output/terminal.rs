@@ -46,6 +46,13 @@ impl Drop for TermiosGuard {
 /// Prompts for a line with echo off. Returns `None` if interrupted.
 pub(crate) async fn prompt_hidden(question: &str) -> io::Result<Option<String>> {
     let _guard = TermiosGuard::no_echo()?;
+    let line = prompt(question).await?;
+    eprintln!();
+    Ok(line)
+}
+
+/// Prompts for a line. Returns `None` if interrupted.
+pub(crate) async fn prompt(question: &str) -> io::Result<Option<String>> {
     eprint!("{question}");
     let (sender, typed) = oneshot::channel();
     // The thread ends after one line, so it cannot take the answer to the next prompt.
@@ -53,12 +60,10 @@ pub(crate) async fn prompt_hidden(question: &str) -> io::Result<Option<String>> 
         let mut line = String::new();
         drop(sender.send(io::stdin().read_line(&mut line).map(|_| line)));
     });
-    let line = tokio::select! {
-        line = typed => Some(line.map_err(io::Error::other)??),
-        _ = tokio::signal::ctrl_c() => None,
-    };
-    eprintln!();
-    Ok(line)
+    tokio::select! {
+        line = typed => line.map_err(io::Error::other)?.map(Some),
+        _ = tokio::signal::ctrl_c() => Ok(None),
+    }
 }
 
 /// Returns whether standard input is a terminal.

@@ -188,7 +188,8 @@ async fn run(
         prunes: draft.prunes,
     };
     let mut change_log = ChangeLog::new(&log, mode, false);
-    let stack = converted.redeployment.stack.clone();
+    let mut stack = converted.redeployment.stack.clone();
+    stack.omit_copy_jobs();
     let source = converted.source.clone();
     let release_options = ReleaseOptions {
         pull_images: mode == DeployMode::Apply,

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
+use swarmr_api_types::stack_restore::RestoreOptions;
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy};
 use swarmr_compose::application::GENERATED_FILE;
 use swarmr_compose::{Stack, stack_name};
@@ -78,6 +79,15 @@ pub(super) struct DeployFlags {
     pub(super) images: ImageFlags,
     #[arg(skip)]
     pub(super) keeps_slots: bool,
+    #[arg(skip)]
+    pub(super) copy: Option<DataCopy>,
+}
+
+/// Gives a deployment the data of another stack.
+#[derive(Debug)]
+pub(super) struct DataCopy {
+    pub(super) source_stack: String,
+    pub(super) is_confirmed: bool,
 }
 
 #[derive(Debug, Args)]
@@ -113,6 +123,9 @@ pub(super) async fn release(
     takeover: Option<&Takeover<'_>>,
 ) -> Result<(), Failure> {
     let name = stack.name.clone();
+    if args.copy.is_none() {
+        stack.omit_copy_jobs();
+    }
     args.images.override_pull_policies(&mut stack);
     let mode = if args.dry_run {
         DeployMode::DryRun
@@ -150,6 +163,10 @@ pub(super) async fn release(
         prune: args.prune,
         always_roll_back: args.rollback,
         timeout: timeout.filter(|_| args.rollback),
+        restore: args.copy.as_ref().map(|copy| RestoreOptions {
+            source_stack: copy.source_stack.clone(),
+            ..RestoreOptions::default()
+        }),
         imports_from: takeover.map(Takeover::node_id),
         supersede: args.supersede || args.stop_migrations,
         stop_migrations: args.stop_migrations,
@@ -159,6 +176,7 @@ pub(super) async fn release(
         ..ReleaseOptions::default()
     };
     let began_waiting = Instant::now();
+    let copied = args.copy.as_ref().map_or(Data::Own, Data::Copied);
     deploy(
         &command,
         stack,
@@ -166,7 +184,7 @@ pub(super) async fn release(
         &args.images,
         &options,
         &sources,
-        takeover,
+        takeover.map_or(copied, Data::Imported),
     )
     .await?;
     // Without the flag, the released exit code depends only on the tasks.
@@ -200,6 +218,7 @@ pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failur
              \"swarmr deploy\"; for its plan, run \"swarmr deploy --dry-run\"",
         );
     }
+    stack.omit_copy_jobs();
     args.images.override_pull_policies(&mut stack);
     build::skip(context, &mut stack, DeployMode::DryRun)?;
     let command = ReleaseCommand {
@@ -223,9 +242,17 @@ pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failur
         &args.images,
         &options,
         &sources,
-        None,
+        Data::Own,
     )
     .await
+}
+
+/// Where a deployment's data comes from.
+#[derive(Clone, Copy)]
+enum Data<'a> {
+    Own,
+    Imported(&'a Takeover<'a>),
+    Copied(&'a DataCopy),
 }
 
 async fn deploy(
@@ -235,7 +262,7 @@ async fn deploy(
     images: &ImageFlags,
     release_options: &ReleaseOptions,
     sources: &SourceDirectories,
-    takeover: Option<&Takeover<'_>>,
+    data: Data<'_>,
 ) -> Result<(), Failure> {
     let client = &command.context.client;
     let options = DeployOptions {
@@ -256,10 +283,13 @@ async fn deploy(
         .await?;
         sources.check(&plan.preview)?;
         // Only now, so that every refusal comes while the old containers serve.
-        if let Some(takeover) = takeover {
+        if let Data::Imported(takeover) = data {
             Box::pin(takeover.begin(&plan)).await?;
         }
         Ok(plan)
     };
+    if let Data::Copied(copy) = data {
+        return Box::pin(command.restore(plan, copy.is_confirmed)).await;
+    }
     Box::pin(command.run(plan)).await.map(drop)
 }

@@ -12,8 +12,10 @@ pub(crate) mod maintenance;
 mod private_files;
 mod release;
 mod remove;
+mod restore;
 pub(crate) mod rollback;
 pub(super) mod rotation;
+mod snapshot;
 pub(super) mod source;
 mod volumes;
 
@@ -38,6 +40,13 @@ pub(crate) enum StackCommand {
     History(history::HistoryArgs),
     /// Return a stack to an earlier release, and remove the services that it did not have
     Rollback(rollback::RollbackArgs),
+    /// Return all of a stack's volumes to one snapshot or backup, together with its release
+    Restore(restore::RestoreArgs),
+    /// List or take the snapshots of a stack's volumes
+    Snapshot {
+        #[command(subcommand)]
+        command: snapshot::SnapshotCommand,
+    },
     /// Turn the maintenance page of a stack's routes on or off
     Maintenance(maintenance::MaintenanceArgs),
     /// List stacks
@@ -79,6 +88,8 @@ impl StackCommand {
             Self::Diff(args) => vec![&mut args.stack],
             Self::History(args) => vec![&mut args.stack],
             Self::Rollback(args) => vec![&mut args.stack],
+            Self::Restore(args) => vec![&mut args.stack],
+            Self::Snapshot { command } => vec![command.stack_mut()],
             Self::Maintenance(args) => vec![&mut args.stack],
             Self::Services(args) => vec![&mut args.stack],
             Self::Ps(args) => vec![&mut args.stack],
@@ -98,6 +109,8 @@ pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<
         StackCommand::Config(args) => source::print(context, &args),
         StackCommand::History(args) => history::run(context, args).await,
         StackCommand::Rollback(args) => rollback::run(context, args).await,
+        StackCommand::Restore(args) => restore::run(context, args).await,
+        StackCommand::Snapshot { command } => snapshot::run(context, command).await,
         StackCommand::Maintenance(args) => maintenance::run(context, &args).await,
         StackCommand::Ls(args) => list::run(context, args).await,
         StackCommand::Services(args) => services_of(context, args).await,

@@ -21,9 +21,9 @@ use crate::output::{SafeText, word};
 use crate::progress::{POLL_PERIOD, RETRY_TIMEOUT};
 
 /// How often in a row a plan may be outdated by the time that it is applied.
-const ATTEMPTS: usize = 20;
+pub(super) const ATTEMPTS: usize = 20;
 
-/// One run of `stack deploy`, `stack diff` or `stack rollback`.
+/// One run of `stack deploy`, `stack diff`, `stack rollback` or `stack restore`.
 pub(super) struct ReleaseCommand<'a> {
     pub(super) context: &'a Context,
     pub(super) stack: &'a str,
@@ -140,7 +140,7 @@ impl ReleaseCommand<'_> {
         }
     }
 
-    async fn wait_for_turn(
+    pub(super) async fn wait_for_turn(
         &self,
         ahead: &StackRelease,
         deadline: Option<Instant>,
@@ -405,7 +405,7 @@ impl ReleaseCommand<'_> {
         format!("\"swarmr stack history {}\" shows its status.", self.stack)
     }
 
-    fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         self.timeout.map(|it| Instant::now() + it.to_std())
     }
 }

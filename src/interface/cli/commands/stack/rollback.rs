@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
+use swarmr_api_types::stack_restore::RestoreOptions;
 use swarmr_client::api;
 use swarmr_client::deploy::{DeployMode, Plan, RollbackError, label_of, stack_services};
 use swarmr_compose::application::is_credential_name;
@@ -31,7 +32,7 @@ pub(crate) struct RollbackArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ProjectRollbackArgs {
     /// Only return this service to its previous spec [default: the whole stack]
-    #[arg(conflicts_with_all = ["to", "run_migrations", "stop_migrations", "dry_run"])]
+    #[arg(conflicts_with_all = ["to", "data", "yes", "run_migrations", "stop_migrations", "dry_run"])]
     service: Option<String>,
     #[command(flatten)]
     project: ProjectArgs,
@@ -44,6 +45,12 @@ struct RollbackFlags {
     /// Release to return to, from "stack history" [default: the previous one that succeeded]
     #[arg(long, value_name = "RELEASE")]
     to: Option<u64>,
+    /// Also return the volumes to the snapshot from before the last release, or from the end of --to
+    #[arg(long, conflicts_with_all = ["run_migrations", "no_snapshot"])]
+    data: bool,
+    /// With --data, do not ask for confirmation
+    #[arg(long, requires = "data")]
+    yes: bool,
     /// Run that release's migrations and jobs again; they must tolerate the present data
     #[arg(long)]
     run_migrations: bool,
@@ -80,7 +87,8 @@ pub(crate) async fn run_in_project(
     let flags = &args.flags;
     let Some(name) = &args.service else {
         let stack = short_names::stack(context, &args.project).await?;
-        let on_mismatch = if flags.to.is_some() || flags.dry_run {
+        // The earlier data has the earlier passwords.
+        let on_mismatch = if flags.to.is_some() || flags.dry_run || flags.data {
             OnMismatch::Warn
         } else {
             OnMismatch::Refuse
@@ -204,6 +212,7 @@ async fn roll_back(
         run_migrations: args.run_migrations,
         stop_migrations: args.stop_migrations,
         no_snapshot: args.no_snapshot,
+        restore: args.data.then(RestoreOptions::default),
         ..ReleaseOptions::default()
     };
     let plan = async || {
@@ -226,6 +235,9 @@ async fn roll_back(
         }
         Ok(plan)
     };
+    if args.data {
+        return Box::pin(command.restore(plan, args.yes)).await;
+    }
     let plan = Box::pin(command.run(plan)).await?;
     let restored = plan.preview.rollback_to.filter(|_| plan.has_changes());
     if let Some(to) = restored.filter(|_| command.waits()) {

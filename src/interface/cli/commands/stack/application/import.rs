@@ -84,6 +84,8 @@ pub(crate) async fn run(
     flags.images.with_registry_auth = args.with_registry_auth;
     let deployment = ApplicationArgs {
         services: Vec::new(),
+        data_from: None,
+        yes: false,
         project: args.project,
         flags,
     };

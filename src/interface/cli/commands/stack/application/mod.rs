@@ -13,12 +13,12 @@ use clap::{Arg, Args, Id};
 use swarmr_client::api;
 use swarmr_client::deploy::stack_services;
 use swarmr_compose::application::{Application, outline};
-use swarmr_compose::record_selection;
+use swarmr_compose::{record_selection, stack_name};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
 
 use self::import::{FoundProject, Location};
-use super::deploy::{self, DeployFlags};
+use super::deploy::{self, DataCopy, DeployFlags};
 use super::source::IgnoreWarnings;
 use crate::commands::project::{PRODUCTION, ProjectArgs};
 use crate::connect::context::Context;
@@ -31,6 +31,13 @@ pub(crate) struct ApplicationArgs {
     /// [default: all]
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
+    /// Replace the data of the environment of -E with a copy from this one, such as production; the jobs
+    /// with x-swarmr.on_copy run on it first
+    #[arg(long, value_name = "ENVIRONMENT", value_parser = stack_name, conflicts_with_all = ["services", "no_snapshot"])]
+    data_from: Option<String>,
+    /// With --data-from, do not ask for confirmation
+    #[arg(long, requires = "data_from")]
+    yes: bool,
     #[command(flatten)]
     project: ProjectArgs,
     #[command(flatten)]
@@ -62,16 +69,29 @@ async fn deploy_project(
 ) -> Result<(), Failure> {
     let ApplicationArgs {
         services: selected,
+        data_from,
+        yes,
         project,
         mut flags,
     } = args;
     flags.build.build = true;
     flags.build.refuses_hidden_source = true;
-    flags.rollback = true;
+    // After a failure, the services of a copy stay stopped instead.
+    flags.rollback = data_from.is_none();
     let mut source = flags.source.open(context, "")?;
     let outline = source.load_with(&IgnoreWarnings, outline)?;
     let mut environment = project.select_checked(context, &mut source).await?;
     let name = source.request.name.clone();
+    if let Some(other) = &data_from {
+        let Some(environment) = &environment else {
+            let message = "--data-from never replaces the data of production";
+            return Err(Failure::usage(message).next("Select another environment with -E."));
+        };
+        flags.copy = Some(DataCopy {
+            source_stack: stack_of(context, &environment.production.name, other).await?,
+            is_confirmed: yes,
+        });
+    }
     if let Some(environment) = &mut environment {
         let plain = qualify_stack(
             context.scope.name().unwrap_or(DEFAULT),
@@ -165,6 +185,30 @@ async fn deploy_project(
         report::print_ports(context, &name).await;
     }
     Ok(())
+}
+
+/// Finds the stack of one of a project's environments: in the selected namespace, or else outside it, where
+/// production is for a preview.
+async fn stack_of(context: &Context, project: &str, environment: &str) -> Result<String, Failure> {
+    let mut names = vec![format!("{project}-{environment}")];
+    if PRODUCTION.contains(&environment) {
+        names = Vec::from(PRODUCTION.map(|suffix| format!("{project}-{suffix}")));
+        names.push(project.to_owned());
+    }
+    for namespace in context.scope.name().into_iter().chain([DEFAULT]) {
+        for name in &names {
+            let stack = qualify_stack(namespace, name);
+            if !specs(context, &stack).await?.is_empty() {
+                return Ok(stack);
+            }
+        }
+    }
+    let message = format!(
+        "environment {environment} of project {project} is not deployed, or you cannot see it"
+    );
+    Err(Failure::new(Exit::NotFound, message).next(
+        "Nothing was changed. To copy its data, a client needs the operator role in its namespace.",
+    ))
 }
 
 async fn has_old_manager(context: &Context) -> bool {

@@ -1,0 +1,270 @@
+//! `rollback --data`, `stack restore`, `stack snapshot` and `deploy --data-from`, on two nodes.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+use tempfile::TempDir;
+use testhosts::{Local, Output, eventually};
+
+use super::backups::{ON_REQUEST, Offsite, wait_for_first_backup};
+use super::helpers::{WAIT_LIMIT, image, run, running, tasks, text};
+use super::project_commands::in_project;
+use super::volumes::two_named_nodes;
+
+/// The project `shop`, whose `db` writes to a volume on n1, and whose `web` writes to one on another node.
+struct Shop {
+    local: Local,
+    directory: TempDir,
+}
+
+impl Shop {
+    /// Deploys version 1, and writes "1" to its volumes.
+    fn start() -> Result<Self> {
+        let shop = Self {
+            local: two_named_nodes(),
+            directory: tempfile::tempdir()?,
+        };
+        shop.edit(1, "once:1")?;
+        shop.ok("deploy")?;
+        eventually("both nodes list their volume", WAIT_LIMIT, || {
+            shop.write("shop", "1")?;
+            let listed = shop.ok("volume ls -q")?;
+            ensure!(listed.contains("shop_rows") && listed.contains("shop_uploads"));
+            Ok(())
+        })?;
+        Ok(shop)
+    }
+
+    fn edit(&self, version: u8, scrub: &str) -> Result<()> {
+        let deploy = |constraint: &str| json!({"update_config": {"monitor": "100ms"}, "placement": {"constraints": [constraint]}});
+        let file = json!({"name": "shop", "volumes": {"rows": {}, "uploads": {}}, "services": {
+            "db": {"image": "db:1", "volumes": ["rows:/data"], "deploy": deploy("node.hostname==n1")},
+            "migrate": {"image": format!("once:{version}"), "restart": "no", "depends_on": ["db"]},
+            "scrub": {"image": scrub, "restart": "no", "depends_on": ["db"], "x-swarmr": {"on_copy": true}},
+            "web": {
+                "image": format!("web:{version}"), "volumes": ["uploads:/data"], "deploy": deploy("node.hostname!=n1"),
+                "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
+            },
+        }});
+        let path = self.directory.path().join("compose.yaml");
+        Ok(fs::write(path, file.to_string())?)
+    }
+
+    /// Deploys version 2, and writes "2".
+    fn upgrade(&self) -> Result<()> {
+        self.edit(2, "once:1")?;
+        self.ok("deploy")?;
+        self.write("shop", "2")
+    }
+
+    fn swarmr(&self, line: &str) -> Result<Output> {
+        in_project(&self.local[0], self.directory.path(), line)
+    }
+
+    /// Returns all that a command which succeeds has printed.
+    fn ok(&self, line: &str) -> Result<String> {
+        let output = self.swarmr(line)?;
+        ensure!(output.succeeded(), "{line}: {output}");
+        Ok(output.stdout + &output.stderr)
+    }
+
+    fn refused(&self, line: &str, code: i32, reason: &str) -> Result<()> {
+        let output = self.swarmr(line)?;
+        let is_expected = output.code == Some(code) && output.stderr.contains(reason);
+        ensure!(is_expected, "{line}: {output}");
+        Ok(())
+    }
+
+    fn files(&self, stack: &str) -> [PathBuf; 2] {
+        [(0, "rows"), (1, "uploads")].map(|(node, volume)| {
+            let path = format!("fake-volumes/{stack}_{volume}/_data/file");
+            self.local[node].state_dir().join(path)
+        })
+    }
+
+    fn write(&self, stack: &str, content: &str) -> Result<()> {
+        for file in self.files(stack) {
+            fs::write(file, content)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the content of both volumes, and that `web` runs this version.
+    fn expect(&self, stack: &str, content: &str, version: u8) -> Result<()> {
+        for file in self.files(stack) {
+            let found = fs::read_to_string(&file)?;
+            ensure!(found == content, "{} has {found}", file.display());
+        }
+        let web = running(&self.local[0].api(), &format!("{stack}_web"))?;
+        let images = Vec::from_iter(web.iter().map(image));
+        let expected = format!("web:{version}");
+        ensure!(
+            matches!(&images[..], [only] if only.starts_with(&expected)),
+            "{images:?}"
+        );
+        Ok(())
+    }
+
+    /// Returns the IDs of a job's tasks that have completed.
+    fn runs(&self, job: &str) -> Result<BTreeSet<String>> {
+        let mut all = tasks(&self.local[0].api(), job)?;
+        all.retain(|task| text(task, "/Status/State") == "complete");
+        Ok(all.iter().map(|task| text(task, "/ID")).collect())
+    }
+
+    fn snapshots(&self) -> String {
+        let line = "stack snapshot ls --format {{.Cause}}/{{.Release}} shop";
+        run(&self.local[0], line)
+    }
+}
+
+fn undo_command(printed: &str) -> Result<String> {
+    let mut lines = printed.lines();
+    let command = lines.find_map(|it| it.strip_prefix("To undo this, run: swarmr "));
+    let command = command.with_context(|| printed.to_owned())?;
+    Ok(format!("{command} --yes"))
+}
+
+#[test]
+fn a_rollback_takes_code_and_data_back_and_one_command_undoes_it() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.refused("rollback --data --yes", 3, "took no snapshot")?;
+    shop.upgrade()?;
+    let migrations = shop.runs("shop_migrate")?;
+
+    let plan = shop.ok("rollback --data --dry-run")?;
+    for part in ["lose what was written since", "shop_rows, shop_uploads"] {
+        assert!(plan.contains(part), "{plan}");
+    }
+    shop.refused("rollback --data", 4, "--yes")?;
+    shop.expect("shop", "2", 2)?;
+
+    let printed = shop.ok("rollback --data --yes")?;
+    shop.expect("shop", "1", 1)?;
+    assert_eq!(
+        shop.snapshots(),
+        "replaced by a restore/2\nbefore a release/1"
+    );
+    shop.refused("rollback --data --yes", 3, "took no snapshot")?;
+
+    shop.ok(&undo_command(&printed)?)?;
+    shop.expect("shop", "2", 2)?;
+    assert!(shop.runs("shop_migrate")?.is_subset(&migrations));
+    Ok(())
+}
+
+#[test]
+fn a_restore_runs_the_migrations_only_if_it_keeps_the_current_release() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.refused("stack restore shop --yes", 3, "has no snapshot")?;
+    let id = run(&shop.local[0], "stack snapshot create shop");
+    shop.write("shop", "later")?;
+    shop.upgrade()?;
+    shop.refused("stack restore shop --time 48h --yes", 3, "as old as")?;
+    shop.refused("stack restore shop --id nothing --yes", 3, "no snapshot")?;
+
+    let before = shop.runs("shop_migrate")?;
+    shop.ok(&format!(
+        "stack restore shop --id {id} --code current --yes"
+    ))?;
+    shop.expect("shop", "1", 2)?;
+    let after = shop.runs("shop_migrate")?;
+    assert_eq!(after.difference(&before).count(), 1);
+
+    // What the restore has replaced is newer, but only its ID selects it.
+    shop.ok("stack restore shop --time 1ms --yes")?;
+    shop.expect("shop", "later", 1)?;
+    assert!(shop.runs("shop_migrate")?.is_subset(&after));
+    Ok(())
+}
+
+#[test]
+fn a_copy_is_prepared_before_its_servers_start_and_leaves_production_alone() -> Result<()> {
+    let shop = Shop::start()?;
+    let copy = "deploy -E staging --data-from production --yes";
+    let api = shop.local[0].api();
+    let servers = running(&api, "shop_db")?;
+    shop.refused("deploy --data-from staging --yes", 2, "never replaces")?;
+    shop.refused("deploy -E staging --data-from qa --yes", 3, "not deployed")?;
+
+    shop.ok(copy)?;
+    shop.expect("shop-staging", "1", 1)?;
+    let scrubs = shop.runs("shop-staging_scrub")?;
+    assert_eq!(scrubs.len(), 1);
+
+    shop.write("shop-staging", "staging")?;
+    shop.edit(1, "once:2")?;
+    shop.ok("deploy -E staging")?;
+    shop.expect("shop-staging", "staging", 1)?;
+    assert_eq!(shop.runs("shop-staging_scrub")?, scrubs);
+
+    shop.edit(1, "broken:1")?;
+    let failed = shop.swarmr(copy)?;
+    assert!(!failed.succeeded(), "{failed}");
+    assert!(failed.stderr.contains("stay stopped"), "{failed}");
+    assert!(running(&api, "shop-staging_web")?.is_empty());
+
+    shop.expect("shop", "1", 1)?;
+    assert_eq!(running(&api, "shop_db")?[0]["ID"], servers[0]["ID"]);
+    assert!(!shop.ok("service ls")?.contains("shop_scrub"));
+    Ok(())
+}
+
+#[test]
+fn a_client_copies_only_a_stack_in_which_it_is_an_operator() -> Result<()> {
+    let shop = Shop::start()?;
+    let manager = &shop.local[0];
+    // The node's own port is UDP, so the same number is free for TCP.
+    let address = manager.address();
+    let (_, port) = address.rsplit_once(':').context("no port")?;
+    run(manager, &format!("update --api-port {port}"));
+    let copy = |credentials: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
+        command
+            .args("-n previews deploy -E preview-1 --data-from production --yes".split(' '))
+            .current_dir(&shop.directory)
+            .env("SWARMR_SOCKET", manager.socket())
+            .env("SWARMR_CREDENTIALS", credentials);
+        Output::of(&mut command)
+    };
+    let refused = copy(&run(manager, "client create previews --stack previews"))?;
+    assert_eq!(refused.code, Some(3), "{refused}");
+    assert!(refused.stderr.contains("operator role"), "{refused}");
+    assert_eq!(shop.snapshots(), "");
+
+    let granted = "client create granted --stack previews --stack shop";
+    copy(&run(manager, granted))?.ok()?;
+    shop.expect("previews_shop-preview-1", "1", 1)
+}
+
+#[test]
+fn extended_a_stack_whose_volume_is_gone_returns_from_its_backups() -> Result<()> {
+    let shop = Shop::start()?;
+    let manager = &shop.local[0];
+    let _offsite = Offsite::create(manager);
+    for volume in ["shop_rows", "shop_uploads"] {
+        shop.ok(&format!("volume update {volume} --backup {ON_REQUEST}"))?;
+        wait_for_first_backup(&shop.local, volume);
+    }
+    shop.ok("backup run --wait-timeout 100s shop_rows shop_uploads")?;
+    shop.edit(2, "once:1")?;
+    shop.ok("deploy --no-snapshot")?;
+    shop.write("shop", "2")?;
+    let worker = &shop.local[1];
+    worker.kill()?;
+    fs::remove_dir_all(worker.state_dir().join("fake-volumes/shop_uploads"))?;
+    worker.start()?;
+    eventually("the volume is lost", WAIT_LIMIT, || {
+        let status = shop.swarmr("status")?.stdout;
+        ensure!(status.contains("has disappeared from node n2"), "{status}");
+        Ok(())
+    })?;
+
+    let printed = shop.ok("stack restore shop --yes")?;
+    assert!(printed.contains("(backup), from offsite"), "{printed}");
+    shop.expect("shop", "1", 1)
+}
