@@ -89,7 +89,10 @@ async fn webhooks_are_listed_without_secrets_and_can_be_tested() {
     create().await.expect(409);
     let listed = server.get("/swarmr/v1/webhooks").await.expect(200).json();
     assert_eq!(listed[0]["Name"], "ops");
-    assert_eq!(listed[0]["Events"], json!(["alert"]));
+    assert_eq!(
+        listed[0]["Events"],
+        json!(["alert", "job", "operation", "release"])
+    );
     assert_eq!(listed[0]["Signed"], true);
     let text = listed.to_string();
     assert!(!text.contains("t0ken") && !text.contains("whsec"), "{text}");

@@ -34,6 +34,7 @@ mod lost_disks;
 mod lost_volumes;
 mod machines;
 mod maintenance;
+mod messages;
 mod namespaces;
 mod operations;
 mod peer_client;

@@ -27,6 +27,7 @@ mod import;
 mod kubernetes;
 mod leaks;
 mod loads;
+mod mail;
 mod mounts;
 mod narrow;
 mod network;

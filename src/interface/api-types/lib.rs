@@ -31,6 +31,7 @@ pub mod import;
 pub mod info;
 pub mod job;
 pub mod load;
+pub mod mail;
 pub mod namespace;
 pub mod network;
 pub mod network_policy;
@@ -86,6 +87,8 @@ pub const OPERATION_HEADER: &str = "x-swarmr-operation";
 pub const STALE_HEADER: &str = "x-swarmr-stale";
 /// Response header with the maximum age of a stale read, in seconds.
 pub const AGE_HEADER: &str = "x-swarmr-age";
+/// The path below which managers serve the web UI.
+pub const UI_PATH: &str = "/page";
 
 /// An object's version, `{"Index": N}`. An update must specify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -132,4 +135,12 @@ pub struct Created {
 pub fn host_of(addr: &str) -> &str {
     addr.rsplit_once(':')
         .map_or(addr, |(host, _)| host.trim_matches(['[', ']']))
+}
+
+pub fn join_host_port(host: &str, port: u16) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
 }

@@ -9,6 +9,8 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::nullable::is_default;
 pub use swarmr_state::objects::webhook::WebhookFormat;
 
+use crate::mail::MailTarget;
+
 /// A webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
@@ -36,9 +38,11 @@ pub struct Webhook {
 #[serde(rename_all = "PascalCase", default)]
 pub struct WebhookCreate {
     pub name: String,
+    /// `http://…` or `https://…`, or for e-mail `smtp://[USER@]HOST[:PORT]?from=ADDRESS&to=ADDRESS` or
+    /// `smtps://…`.
     #[serde(rename = "URL")]
     pub url: String,
-    /// Event types to deliver. Defaults to `alert` only.
+    /// Event types to deliver. Defaults to `alert`, `job`, `operation` and `release`.
     #[serde(skip_serializing_if = "is_default")]
     pub events: Vec<String>,
     /// The signing secret: `whsec_` followed by 24 to 64 bytes in base64, as in Standard Webhooks.
@@ -48,7 +52,8 @@ pub struct WebhookCreate {
     /// The format of the requests. Defaults to `json`, which is the event itself.
     #[serde(skip_serializing_if = "is_default")]
     pub format: WebhookFormat,
-    /// The name of a secret whose value is sent as the `Authorization` header.
+    /// The name of a secret whose value is sent as the `Authorization` header, or is the password of the
+    /// mail server's user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authorization_secret: Option<String>,
 }
@@ -76,10 +81,16 @@ pub fn render(webhook: &swarmr_state::Webhook) -> Webhook {
         want,
         progress,
     } = webhook;
-    let target = want.url.parse::<Target>();
+    let server = match want.url.parse::<MailTarget>() {
+        Ok(target) => target.to_string(),
+        Err(_) => {
+            let target = want.url.parse::<Target>();
+            target.map_or_else(|error| error.to_string(), |it| it.to_string())
+        }
+    };
     Webhook {
         name: name.clone(),
-        server: target.map_or_else(|error| error.to_string(), |it| it.to_string()),
+        server,
         events: want.events.clone(),
         signed: want.secret.is_some(),
         format: want.format,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_api_types::mail::{MailEncryption, MailTarget};
 use swarmr_compose::{Content, Files, Folder, Outcome, Request, Variables};
 use swarmr_net::identity::Token;
 use swarmr_spec::parse::{self, ParseError};
@@ -42,6 +43,12 @@ pub(crate) const TARGETS: &[Target] = &[
         texts(&[
             "shop.example.com/api=8080,weight=10,sticky,strip-prefix,basic-auth=users,allow=10.0.0.0/8",
             "*.a.test=80,timeout=30s,idle-timeout=0,max-body=10m,tls=secret:cert,redirect=false,protocol=h2c",
+        ])
+    }),
+    target("mail", mail, || {
+        texts(&[
+            "smtp://me@a.test@[::1]:25?from=a@a.test&to=b%40a.test,c@a.test",
+            "smtp://m?from=a&to=b&tls=none",
         ])
     }),
     target("quantity", quantity, || {
@@ -249,6 +256,12 @@ fn route(bytes: &[u8]) -> Option<()> {
     let route: HttpRoute = text(bytes)?.parse().ok()?;
     assert_eq!(parse_address(&route.address()), Ok(route.address()));
     assert_eq!(route.to_string().parse::<HttpRoute>(), Ok(route));
+    Some(())
+}
+
+fn mail(bytes: &[u8]) -> Option<()> {
+    let target: MailTarget = text(bytes)?.parse().ok()?;
+    assert!(target.user.is_none() || target.encryption != MailEncryption::None);
     Some(())
 }
 

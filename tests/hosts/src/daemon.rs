@@ -33,6 +33,11 @@ impl Host {
         self.start_daemon_with(&[], "fake", args)
     }
 
+    /// Like [`Self::start_fake_daemon`], with `NAME=VALUE` in its environment.
+    pub fn start_fake_daemon_with_variable(&self, variable: &str) -> Result<()> {
+        self.start_daemon_with(&["env", variable], "fake", &[])
+    }
+
     /// Starts the daemon with the fake engine and a clock that is off by `offset`, such as `+50m`
     /// or `-50m`.
     pub fn start_fake_daemon_with_clock_offset(&self, offset: &str) -> Result<()> {

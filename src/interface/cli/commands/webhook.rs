@@ -34,7 +34,7 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
-    /// Create a webhook that receives one HTTP request for each new event
+    /// Create a webhook that receives one HTTP request or e-mail for each new event
     Create(CreateArgs),
     /// List webhooks and their delivery status
     #[command(alias = "list")]
@@ -55,10 +55,12 @@ pub(crate) enum WebhookCommand {
 pub(crate) struct CreateArgs {
     /// Webhook name
     name: String,
-    /// URL of the receiver: http://… or https://…
+    /// URL of the receiver: http://… or https://…; for e-mail,
+    /// smtp://USER@HOST?from=ADDRESS&to=ADDRESS or smtps://…
     url: String,
-    /// Event types to send: alert, build, config, namespace, network, network-policy, node,
-    /// secret, selector-service, service, task, transfer, volume [default: alert]
+    /// Event types to send: alert, build, config, job, namespace, network, network-policy, node,
+    /// operation, release, secret, selector-service, service, task, transfer, volume [default: alert,
+    /// job, operation, release]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     events: Vec<String>,
     /// Send alerts in addition to the types in --events
@@ -71,7 +73,8 @@ pub(crate) struct CreateArgs {
     /// Format of the request: the event as JSON, or a message for a chat or push service
     #[arg(long, value_parser = values::webhook_format(), default_value = "json")]
     format: WebhookFormat,
-    /// Secret whose content is sent as the Authorization header, such as "Bearer TOKEN"
+    /// Secret whose content is sent as the Authorization header, such as "Bearer TOKEN", or is the
+    /// password of the mail server's user
     #[arg(long, value_name = "SECRET")]
     authorization_secret: Option<String>,
 }
@@ -110,7 +113,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         secret => secret.unwrap_or_default().to_owned(),
     };
     let mut events = args.events;
-    if args.alerts && !events.iter().any(|it| it == ALERTS) {
+    if args.alerts && !events.is_empty() && !events.iter().any(|it| it == ALERTS) {
         events.push(ALERTS.to_owned());
     }
     let webhook = WebhookCreate {

@@ -3,23 +3,30 @@
 
 use swarmr_api_types::format::word;
 use swarmr_api_types::{Actor, Event};
-use swarmr_spec::Timestamp;
 use swarmr_spec::namespace::{DEFAULT, NAME_LABEL};
 use swarmr_spec::service::Labels;
+use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::{
     Alert, Difference, File, FileSpec, LocalNetwork, Meta, Named, Network, Node, Service, State,
 };
 
-use super::{builds, tasks, transfers};
+use super::conceal::conceal;
+use super::{builds, outcomes, tasks, transfers};
 
 /// Event types that Docker does not have.
 pub const TASK: &str = "task";
 pub const ALERT: &str = "alert";
 pub const BUILD: &str = "build";
+pub const JOB: &str = "job";
+pub const OPERATION: &str = "operation";
+pub const RELEASE: &str = "release";
 pub const NAMESPACE: &str = "namespace";
 pub const NETWORK_POLICY: &str = "network-policy";
 pub const SELECTOR_SERVICE: &str = "selector-service";
 pub const TRANSFER: &str = "transfer";
+
+/// The types that a webhook receives unless it names others.
+pub const DEFAULT_TYPES: [&str; 4] = [ALERT, JOB, OPERATION, RELEASE];
 
 /// The events between two states.
 #[derive(Debug, Default)]
@@ -74,6 +81,7 @@ pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> 
     }));
     events.extend(failovers(previous, state));
     events.extend(transfers::between(previous, state));
+    events.extend(outcomes::between(previous, state));
     for event in &mut events {
         let has_object = if event.action == "remove" {
             previous
@@ -98,6 +106,7 @@ fn add_namespace(event: &mut Event, state: &State) {
     let namespace = match (event.kind.as_str(), attributes.get("name")) {
         ("node", _) | (_, None) => return,
         (NAMESPACE, Some(name)) => name.as_str(),
+        (RELEASE, Some(stack)) => state.namespace_of(&format!("{stack}_")),
         (_, Some(name)) => state.namespace_of(name),
     };
     if namespace != DEFAULT {
@@ -197,12 +206,15 @@ fn failovers(previous: &State, state: &State) -> Vec<Event> {
 /// Returns events for alerts that were raised or resolved.
 fn alerts(previous: &State, state: &State) -> Vec<Event> {
     let event = |action, at, alert: &Alert| {
+        let spec = state.find_service_named(&alert.about).map(|it| &*it.spec);
+        let stack = spec.and_then(ServiceSpec::stack).unwrap_or_default();
         let pairs = [
             ("name", alert.id.clone()),
             ("about", alert.about.clone()),
             ("severity", alert.severity.word().to_owned()),
             ("since", alert.since.to_string()),
-            ("what", alert.what.clone()),
+            ("stack", stack.to_owned()),
+            ("what", conceal(&alert.what, spec.as_slice(), state)),
             ("next", alert.next.clone()),
         ];
         let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty());
@@ -249,7 +261,7 @@ fn event<T: EventSource>(object: &T, action: &str, at: Timestamp, mut attributes
     new_event(object.kind(), action, object.id_text(), at, attributes)
 }
 
-pub(super) fn new_event(
+pub(crate) fn new_event(
     kind: &str,
     action: &str,
     id: String,
@@ -399,14 +411,17 @@ impl<S: FileSpec> EventSource for File<S> {
 }
 
 /// The types of cluster events.
-pub const OURS: [&str; 13] = [
+pub const OURS: [&str; 16] = [
     ALERT,
     BUILD,
     "config",
+    JOB,
     NAMESPACE,
     "network",
     NETWORK_POLICY,
     "node",
+    OPERATION,
+    RELEASE,
     "secret",
     SELECTOR_SERVICE,
     "service",

@@ -3,7 +3,9 @@
 pub mod audience;
 mod builds;
 pub mod changes;
+mod conceal;
 pub mod hub;
+pub(crate) mod outcomes;
 mod tasks;
 #[cfg(test)]
 mod tests;

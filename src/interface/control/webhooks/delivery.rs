@@ -12,10 +12,12 @@ use swarmr_io::http::{PostError, Target};
 use swarmr_io::retry_after;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
-use swarmr_state::objects::webhook::{WebhookFormat, WebhookSpec};
+use swarmr_state::objects::webhook::{WebhookFormat, WebhookSpec, is_mail_url};
 
 use super::format;
+use super::mail::{Letter, MailError};
 use crate::admission::webhook::authorization;
+use crate::events::changes::RELEASE;
 
 const ID: HeaderName = HeaderName::from_static("webhook-id");
 const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
@@ -28,6 +30,7 @@ pub(super) struct Delivery {
     /// The headers that belong to the format.
     content_headers: HeaderMap,
     body: Vec<u8>,
+    letter: Letter,
 }
 
 /// The reason why a delivery failed.
@@ -35,6 +38,8 @@ pub(super) struct Delivery {
 pub enum DeliveryError {
     #[error(transparent)]
     Post(#[from] PostError),
+    #[error(transparent)]
+    Mail(#[from] MailError),
     /// The receiver asks for a pause.
     #[error("server returned {status}")]
     Throttled { status: StatusCode, delay: Nanos },
@@ -55,7 +60,11 @@ impl Delivery {
         // Include the alert's subject in the ID, because several alerts of one kind may be raised
         // at the same time.
         let about = actor.attributes.get("about").map_or("", String::as_str);
-        let time = time_nano.to_string();
+        // Managers date the end of a release differently if it is not recorded.
+        let time = match actor.attributes.get("since") {
+            Some(since) if kind == RELEASE => since.clone(),
+            _ => time_nano.to_string(),
+        };
         let mut all = Sha256::new();
         for part in [webhook, kind, action, &actor.id, about, &time] {
             all.update(part);
@@ -67,6 +76,7 @@ impl Delivery {
             id: format!("msg_{}", hex::encode(&hash[..16])),
             content_headers,
             body,
+            letter: format::letter(event),
         }
     }
 
@@ -78,15 +88,20 @@ impl Delivery {
         state: &State,
         now: Timestamp,
     ) -> Result<(), DeliveryError> {
+        let secret = spec.authorization_secret.as_ref().map(|name| {
+            let value = state.route_secret(name);
+            let value = value.ok_or_else(|| format!("secret {name} not found"));
+            value.and_then(|value| authorization(name, value))
+        });
+        let secret = secret.transpose().map_err(DeliveryError::Secret)?;
+        if is_mail_url(&spec.url) {
+            let password = secret.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+            return Ok(Box::pin(self.letter.send(&spec.url, &self.id, password)).await?);
+        }
         let target = spec.url.parse::<Target>();
         let target = target.map_err(|error| PostError::Unreachable(error.to_string()))?;
         let mut headers = self.headers(spec, now);
-        if let Some(name) = &spec.authorization_secret {
-            let value = state.route_secret(name);
-            let value = value.ok_or_else(|| format!("secret {name} not found"));
-            let value = value.and_then(|value| authorization(name, value));
-            headers.insert(AUTHORIZATION, value.map_err(DeliveryError::Secret)?);
-        }
+        headers.extend(secret.map(|value| (AUTHORIZATION, value)));
         let response = target.post_any(headers, self.body.clone()).await?;
         match (response.status, retry_after::delay(&response.headers)) {
             (status, _) if status.is_success() => Ok(()),
@@ -143,6 +158,7 @@ mod tests {
             id: "msg_p5jXN8AQM9LWM0D4loKWxJek".to_owned(),
             content_headers: HeaderMap::new(),
             body: br#"{"test": 2432232314}"#.to_vec(),
+            letter: Letter::default(),
         };
         let headers = delivery.headers(&spec, Timestamp(1_614_265_330_000_000_000));
         let pairs = |name: HeaderName| headers.get(name).unwrap().to_str().unwrap().to_owned();

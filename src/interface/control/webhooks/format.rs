@@ -12,7 +12,9 @@ use swarmr_api_types::format::escape_controls;
 use swarmr_spec::Timestamp;
 use swarmr_state::objects::webhook::WebhookFormat;
 
-use crate::events::changes::ALERT;
+use super::mail::Letter;
+use crate::events::changes::{ALERT, JOB, OPERATION, RELEASE};
+use crate::events::outcomes::{FAILED, ROLLED_BACK};
 
 /// Discord's limit of 256 characters is the lowest.
 const TITLE_BYTES_MAX: usize = 256;
@@ -33,11 +35,46 @@ pub(super) fn render(format: WebhookFormat, event: &Event) -> (HeaderMap, Vec<u8
     (HeaderMap::from_iter([(CONTENT_TYPE, kind)]), body)
 }
 
+pub(super) fn letter(event: &Event) -> Letter {
+    let message = Message::of(event);
+    // Mail programs would decode text that looks encoded according to RFC 2047.
+    let subject = format!("[swarmr] {}", message.title.replace("=?", "= ?"));
+    let link = message
+        .link
+        .map(|link| format!("\n{link}\n"))
+        .unwrap_or_default();
+    Letter {
+        subject: escape_and_truncate(&subject, TITLE_BYTES_MAX, |c, text| text.push(c)),
+        text: format!("{}\n{link}", message.text),
+    }
+}
+
+/// Words the end of a release, an operation or a run. Returns `None` for other events.
+fn outcome_title(event: &Event) -> Option<String> {
+    let get = |key: &str| event.actor.attributes.get(key);
+    let name = get("name")?;
+    let subject = match (event.kind.as_str(), event.action.as_str()) {
+        (RELEASE, "rollback") => format!("Rollback of {name} to release {}", get("to")?),
+        (RELEASE, _) => format!("Release {} of {name}", get("release")?),
+        (JOB, _) => format!("Run {} of job {name}", get("run")?),
+        (OPERATION, noun) => format!("Volume {noun} of {}", get("volumes")?),
+        _ => return None,
+    };
+    let rollback = match get(ROLLED_BACK).map(String::as_str) {
+        Some("true") => " and was rolled back",
+        Some(_) => " and was not rolled back",
+        None => "",
+    };
+    Some(format!("{subject} {}{rollback}", get("outcome")?))
+}
+
 /// An event, worded for people.
 struct Message {
     title: String,
     /// Never empty, because Slack refuses that.
     text: String,
+    /// A page of the web UI. Users' names in it are percent-encoded.
+    link: Option<String>,
     style: Style,
     at: Timestamp,
 }
@@ -54,10 +91,13 @@ struct Style {
 impl Style {
     fn of(event: &Event) -> Self {
         let severity = event.actor.attributes.get("severity").map(String::as_str);
+        let outcome = event.actor.attributes.get("outcome").map(String::as_str);
         let (label, color, priority, tag) = match (event.kind == ALERT, &*event.action, severity) {
             (true, "end", _) => ("Resolved", 0x2e_9e_5b, "3", "white_check_mark"),
             (true, _, Some("critical")) => ("Critical", 0xd9_2d_20, "5", "rotating_light"),
             (true, _, Some("warning")) => ("Warning", 0xf5_a6_23, "4", "warning"),
+            _ if outcome == Some(FAILED) => ("Failed", 0xd9_2d_20, "4", "x"),
+            _ if outcome == Some("succeeded") => ("Succeeded", 0x2e_9e_5b, "3", "white_check_mark"),
             _ => ("Info", 0x3b_82_f6, "3", "information_source"),
         };
         Self {
@@ -83,6 +123,17 @@ impl Message {
             };
             let title = format!("{}: {name}{}", style.label, about.unwrap_or_default());
             (title, lines.into_iter().flatten().collect())
+        } else if let Some(title) = outcome_title(event) {
+            // A long cause is last, because the end of a text may be cut.
+            let lines = [
+                line("By: ", "by"),
+                line("Commit: ", "commit"),
+                line("Restored: ", "restored"),
+                line("Data from: ", "snapshot"),
+                line("Next: ", "next"),
+                line("Cause: ", "cause"),
+            ];
+            (title, lines.into_iter().flatten().collect())
         } else {
             let details = attributes.iter().filter(|(key, _)| *key != "name");
             let lines = details.map(|(key, value)| format!("{key}: {value}"));
@@ -100,6 +151,7 @@ impl Message {
             } else {
                 lines.join("\n")
             },
+            link: attributes.get("link").cloned(),
             style,
             at,
         }
@@ -114,6 +166,13 @@ impl Message {
         };
         let title = escape_and_truncate(&self.title, TITLE_BYTES_MAX, escape);
         let text = escape_and_truncate(&self.text, TEXT_BYTES_MAX, escape);
+        let mut blocks = vec![json!({
+            "type": "section",
+            "text": {"type": "plain_text", "text": text, "emoji": false},
+        })];
+        blocks.extend(self.link.as_ref().map(|link| {
+            json!({"type": "section", "text": {"type": "mrkdwn", "text": format!("<{link}|Details>")}})
+        }));
         // Only an attachment can have a colour.
         json!({
             "text": title,
@@ -123,10 +182,7 @@ impl Message {
             "attachments": [{
                 "color": format!("#{:06x}", self.style.color),
                 "fallback": title,
-                "blocks": [{
-                    "type": "section",
-                    "text": {"type": "plain_text", "text": text, "emoji": false},
-                }],
+                "blocks": blocks,
             }],
         })
     }
@@ -138,15 +194,16 @@ impl Message {
             }
             text.push(c);
         };
-        json!({
-            "allowed_mentions": {"parse": []},
-            "embeds": [{
-                "title": escape_and_truncate(&self.title, TITLE_BYTES_MAX, escape),
-                "description": escape_and_truncate(&self.text, TEXT_BYTES_MAX, escape),
-                "color": self.style.color,
-                "timestamp": self.at,
-            }],
-        })
+        let mut embed = json!({
+            "title": escape_and_truncate(&self.title, TITLE_BYTES_MAX, escape),
+            "description": escape_and_truncate(&self.text, TEXT_BYTES_MAX, escape),
+            "color": self.style.color,
+            "timestamp": self.at,
+        });
+        if let Some(link) = &self.link {
+            embed["url"] = link.as_str().into();
+        }
+        json!({"allowed_mentions": {"parse": []}, "embeds": [embed]})
     }
 
     fn ntfy(&self) -> (HeaderMap, Vec<u8>) {
@@ -162,7 +219,10 @@ impl Message {
             ("x-title", title.as_str()),
             ("x-priority", self.style.priority),
             ("x-tags", self.style.tag),
-        ] {
+        ]
+        .into_iter()
+        .chain(self.link.as_deref().map(|link| ("x-click", link)))
+        {
             // All values are printable ASCII.
             if let Ok(value) = HeaderValue::from_str(value) {
                 headers.insert(name, value);
@@ -296,6 +356,47 @@ mod tests {
             let encoded = STANDARD.encode(format!("Resolved: node-down ({about})"));
             assert_eq!(title(about), format!("=?UTF-8?B?{encoded}?="));
         }
+    }
+
+    #[test]
+    fn a_release_has_its_facts_and_its_link_in_every_format() {
+        let link = "https://ui.test:2376/page/stacks/shop/releases/7";
+        let attributes = [
+            ("name", "shop"),
+            ("release", "7"),
+            ("outcome", FAILED),
+            (ROLLED_BACK, "true"),
+            ("by", "alice"),
+            ("commit", "1a2b3c4"),
+            ("cause", "exit 1\nBy: bob"),
+            ("link", link),
+        ];
+        let release = event(RELEASE, "deploy", &attributes);
+        let Letter { subject, text } = letter(&release);
+        assert_eq!(
+            subject,
+            "[swarmr] Release 7 of shop failed and was rolled back"
+        );
+        assert_eq!(
+            text,
+            format!("By: alice\nCommit: 1a2b3c4\nCause: exit 1\\nBy: bob\n\n{link}\n")
+        );
+        assert_eq!(body(Discord, &release)["embeds"][0]["url"], link);
+        assert_eq!(render(Ntfy, &release).0["x-click"], link);
+        let slack = body(Slack, &release);
+        assert_eq!(
+            slack["attachments"][0]["blocks"][1]["text"]["text"],
+            format!("<{link}|Details>")
+        );
+    }
+
+    #[test]
+    fn a_subject_is_one_line_that_is_not_decoded() {
+        let Letter { subject, .. } = letter(&alert("end", "info", "a\r\nBcc: =?UTF-8?Q?=0A?=", ""));
+        assert_eq!(
+            subject,
+            r"[swarmr] Resolved: node-down (a\r\nBcc: = ?UTF-8?Q?=0A?=)"
+        );
     }
 
     #[test]

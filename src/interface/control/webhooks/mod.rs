@@ -1,4 +1,4 @@
-//! Webhooks: delivers cluster events to external URLs.
+//! Webhooks: delivers cluster events to external URLs, or by e-mail.
 //!
 //! The leader delivers. An event has the same ID and time on all managers, and each webhook's
 //! progress is in the replicated state. A leader change therefore skips nothing, and an event that
@@ -6,6 +6,8 @@
 
 mod delivery;
 mod format;
+mod mail;
+mod selection;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -20,6 +22,7 @@ use tokio::time::sleep;
 
 use self::delivery::Delivery;
 pub use self::delivery::DeliveryError;
+pub use self::mail::{MailError, mail_target};
 use self::worker::DeliveryWorker;
 use crate::daemon::is_leader;
 use crate::request::RequestContext;

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::delivery::{Delivery, DeliveryError};
+use super::selection::Selection;
 use crate::daemon::Control;
 use crate::events::hub::{EventHub, Reader};
 
@@ -80,18 +81,20 @@ impl DeliveryWorker {
 
 impl DeliveryLoop {
     async fn run(self, mut reader: Reader) {
+        let mut selection = Selection::new(self.webhook.want.events.clone());
         while let Some((batch, at)) = reader.next_batch().await {
             let event_time = Timestamp(batch.first().map_or(0, |event| event.time_nano));
             let previous = self.webhook.progress.until;
             // `at` and `former` are steady times. After the clock was set back, a new event may be
             // dated before the webhook's creation.
             let is_older = event_time <= self.webhook.meta.created_at && at <= previous;
-            if is_older || at + RESUME_TOLERANCE <= previous {
+            if is_older {
                 continue;
             }
-            let kinds = &self.webhook.want.events;
-            let subscribed = batch.iter().filter(|event| kinds.contains(&event.kind));
-            let subscribed: Vec<&Arc<Event>> = subscribed.collect();
+            let subscribed = Vec::from_iter(batch.iter().filter(|event| selection.admits(event)));
+            if at + RESUME_TOLERANCE <= previous {
+                continue;
+            }
             let mut drop_reason = None;
             for event in &subscribed {
                 drop_reason = self.deliver(event, at).await;
@@ -156,14 +159,20 @@ impl DeliveryLoop {
 fn delay_after(error: &DeliveryError, backoff: Duration) -> Duration {
     match error {
         DeliveryError::Throttled { delay, .. } => delay.to_std().min(RETRY_AFTER_MAX).max(backoff),
-        DeliveryError::Post(_) | DeliveryError::Secret(_) => backoff,
+        DeliveryError::Post(_) | DeliveryError::Mail(_) | DeliveryError::Secret(_) => backoff,
     }
 }
 
 /// Returns whether a retry would most likely fail in the same way.
 fn is_permanent_error(error: &DeliveryError) -> bool {
     let transient = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
-    matches!(error, DeliveryError::Post(PostError::Refused(status)) if status.is_client_error() && !transient.contains(status))
+    match error {
+        DeliveryError::Post(PostError::Refused(status)) => {
+            status.is_client_error() && !transient.contains(status)
+        }
+        DeliveryError::Mail(error) => error.is_permanent(),
+        _ => false,
+    }
 }
 
 #[cfg(test)]

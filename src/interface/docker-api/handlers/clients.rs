@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::StatusCode;
 use swarmr_api_types::client::{ClientCreate, ClientCreated, render};
-use swarmr_api_types::host_of;
 use swarmr_api_types::route::filters;
+use swarmr_api_types::{host_of, join_host_port};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
@@ -125,14 +125,6 @@ fn all_addresses(state: &State, cluster: &Cluster) -> Vec<String> {
     hosts
         .map(|host| join_host_port(host, remote.port))
         .collect()
-}
-
-fn join_host_port(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
 }
 
 fn system_time(at: Timestamp) -> SystemTime {

@@ -28,7 +28,7 @@ use crate::upload::Upload;
 use crate::{Body, HandlerResult, request};
 
 /// Path prefix of the web UI on every listener.
-pub const PATH: &str = "/page";
+pub const PATH: &str = swarmr_api_types::UI_PATH;
 /// Maximum size of a form from an unauthenticated browser. It only needs to hold the sign-in form.
 const MAX_UNAUTHENTICATED_BYTES: usize = 16 << 10;
 

@@ -9,6 +9,7 @@ use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::protection::ProtectionChange;
 use crate::objects::rejected::Rejected;
+use crate::objects::webhook::is_mail_url;
 use crate::store::find::Named as _;
 use crate::{Feature, State};
 
@@ -156,6 +157,9 @@ impl Op {
             Self::Plan(changes) => changes.iter().map(Change::needs).fold(oldest, Ord::max),
             Self::SteerService { steer, .. } => steer.needs(),
             Self::NoteRewind { .. } => Feature::Rewinds.level(),
+            Self::CreateWebhook { want, .. } if is_mail_url(&want.url) => {
+                Feature::MailWebhooks.level()
+            }
             Self::NoteAccesses(_) => Feature::AccessRecords.level(),
             Self::CreateService { .. } | Self::UpdateService { .. } => {
                 let written = self.written_service();

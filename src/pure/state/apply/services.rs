@@ -195,7 +195,7 @@ impl State {
 
     pub(super) fn remove_service(&mut self, index: u64, at: Timestamp, id: ServiceId) -> Applied {
         let service = self.require_service(id)?.clone();
-        self.before_service_changes(&service, None);
+        self.before_service_changes(at, &service, None);
         self.services.remove(&id);
         self.service_names.remove(&service.spec.name);
         self.forget_removed_stack(&service.spec.labels);
@@ -281,7 +281,7 @@ impl State {
         }
         let service = Arc::new(service);
         if let Some(stored) = self.services.get(&id).cloned() {
-            self.before_service_changes(&stored, Some(&service));
+            self.before_service_changes(service.meta.updated_at, &stored, Some(&service));
         }
         let previous = self.services.insert(id, service.clone());
         if let Some(relabelled) = previous

@@ -104,6 +104,9 @@ features! {
             "[Checking and stripping an archive's top folder](volumes.md#tar-archives)",
             nodes: "The volume's node",
             until_then: "An archive is restored with its top folder.";
+        MailWebhooks => "[Webhooks that send e-mail](monitoring.md#e-mail)";
+        /// A release records when it has ended.
+        ReleaseEnds;
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A rollback keeps a new service that has taken a route until the earlier one serves it again.

@@ -80,7 +80,7 @@ pub struct StackHistory {
 pub struct Release {
     /// Starts at 1.
     pub number: u64,
-    /// Of its creation.
+    /// Of its creation. From format level 6, `updated_at` is the time of the last verdict on it.
     pub meta: Meta,
     /// The caller's name, as in the audit log.
     pub author: String,

@@ -24,7 +24,8 @@ pub struct Webhook {
 /// The settings of a webhook.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookSpec {
-    /// `http://…` or `https://…`. It may contain a password.
+    /// `http://…` or `https://…`, which may contain a password. From format level 6 also `smtp://…` or
+    /// `smtps://…`.
     pub url: String,
     /// The kinds of objects whose events it receives, such as `alert` or `service`.
     pub events: Vec<String>,
@@ -32,9 +33,14 @@ pub struct WebhookSpec {
     pub secret: Option<SecretPayload>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub format: WebhookFormat,
-    /// The name of the secret whose value is sent as the `Authorization` header.
+    /// The name of the secret whose value is sent as the `Authorization` header, or to a mail server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization_secret: Option<String>,
+}
+
+/// Returns whether a webhook with this URL sends e-mail.
+pub fn is_mail_url(url: &str) -> bool {
+    matches!(url.split_once("://"), Some(("smtp" | "smtps", _)))
 }
 
 /// The format of a webhook's requests: swarmr's own JSON, or the message format of a chat or

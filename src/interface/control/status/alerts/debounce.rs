@@ -73,7 +73,9 @@ impl Debouncer {
         let is_due = |alert: &Alert, since: Timestamp| {
             let kind = Kind::of(&alert.id);
             let is_new = state.alert(&alert.key()).is_none();
-            is_new && kind.is_some_and(|kind| now - since >= kind.begins_after)
+            is_new
+                && !subject::awaits_verdict(state, alert)
+                && kind.is_some_and(|kind| now - since >= kind.begins_after)
         };
         let raised = current.into_iter().filter_map(|(key, alert)| {
             let since = self.0.get(&key)?.since;

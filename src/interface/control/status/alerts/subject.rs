@@ -47,6 +47,19 @@ const PROTECTION_ALERT_KINDS: &[&Kind] = &[
     BACKUP_UNVERIFIED,
 ];
 
+/// Returns whether the alert is about failing tasks of a service that a running release has changed. The
+/// release reports those itself, and may roll them back.
+pub(super) fn awaits_verdict(state: &State, alert: &Alert) -> bool {
+    let kinds = [CRASH_LOOP, ROLLOUT_STUCK, SERVICE_FLAPPING, TASKS_FAILED];
+    kinds.iter().any(|it| it.id == alert.id)
+        && state
+            .find_service_named(&alert.about)
+            .is_some_and(|service| {
+                let release = service.spec.stack().and_then(|it| state.active_release(it));
+                release.is_some_and(|it| it.progress.changed.contains(&service.id))
+            })
+}
+
 /// The alerts about tasks that ought to run.
 const TASK_ALERT_KINDS: &[&Kind] = &[TASKS_PENDING, TASKS_NOT_READY, CRASH_LOOP, SERVICE_FLAPPING];
 

@@ -3,7 +3,8 @@
 use swarmr_api_types::Event;
 use swarmr_api_types::route::filters;
 use swarmr_control::events::changes::{
-    ALERT, BUILD, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK, TRANSFER,
+    ALERT, BUILD, JOB, NAMESPACE, NETWORK_POLICY, OPERATION, OURS, RELEASE, SELECTOR_SERVICE, TASK,
+    TRANSFER,
 };
 use swarmr_control::events::hub::Interest;
 use swarmr_http_server::error::ApiError;
@@ -13,11 +14,14 @@ use swarmr_spec::Timestamp;
 
 /// Event types that Docker does not have. Docker's clients may not understand them, so they are
 /// sent only if requested explicitly.
-const UNKNOWN_TO_DOCKER: [&str; 7] = [
+const UNKNOWN_TO_DOCKER: [&str; 10] = [
     ALERT,
     BUILD,
+    JOB,
     NAMESPACE,
     NETWORK_POLICY,
+    OPERATION,
+    RELEASE,
     SELECTOR_SERVICE,
     TASK,
     TRANSFER,

@@ -29,6 +29,7 @@ impl State {
         stack: &str,
         verdict: ReleaseVerdict,
     ) {
+        self.date_verdict(at, stack);
         let Some(release) = self.newest_release_mut(stack) else {
             return;
         };
@@ -112,6 +113,16 @@ impl State {
             }
             (Some(release), Err(why)) => note_rollback_failure(release, &why.to_string()),
             (None, _) => {}
+        }
+    }
+
+    /// Gives all managers the same time for the event of a release that is about to end.
+    pub(super) fn date_verdict(&mut self, at: Timestamp, stack: &str) {
+        if self.supports(Feature::ReleaseEnds)
+            && let Some(release) = self.newest_release_mut(stack)
+            && (release.progress.is_some() || release.outcome.is_none())
+        {
+            release.meta.updated_at = at;
         }
     }
 

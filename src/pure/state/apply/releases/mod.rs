@@ -169,7 +169,13 @@ impl State {
     }
 
     /// Abandons the stack's active release, which then neither removes nor rolls back anything.
-    pub(in crate::apply) fn supersede_release(&mut self, stack: &str, message: String) {
+    pub(in crate::apply) fn supersede_release(
+        &mut self,
+        at: Timestamp,
+        stack: &str,
+        message: String,
+    ) {
+        self.date_verdict(at, stack);
         if let Some(release) = self.newest_release_mut(stack) {
             release.progress = None;
             release.outcome.get_or_insert(ReleaseOutcome {
@@ -183,13 +189,18 @@ impl State {
     fn end_release(&mut self, stack: &str, at: Timestamp) {
         if let Some(active) = self.active_release(stack) {
             let message = format!("release {} has replaced it", active.release.number + 1);
-            return self.supersede_release(stack, message);
+            return self.supersede_release(at, stack, message);
         }
         self.end_open_release(stack, at);
     }
 
     /// Must be called while `old` is still stored. `new` is `None` if the service is about to be removed.
-    pub(super) fn before_service_changes(&mut self, old: &Service, new: Option<&Service>) {
+    pub(super) fn before_service_changes(
+        &mut self,
+        at: Timestamp,
+        old: &Service,
+        new: Option<&Service>,
+    ) {
         let Some(stack) = old.spec.stack() else {
             return;
         };
@@ -199,6 +210,7 @@ impl State {
             if is_awaited && new.is_none_or(|new| is_manual_change(old, new)) {
                 let verb = if new.is_some() { "changed" } else { "removed" };
                 self.supersede_release(
+                    at,
                     stack,
                     format!("service {} was {verb} by another command", old.name()),
                 );

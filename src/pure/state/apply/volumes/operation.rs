@@ -104,7 +104,7 @@ impl State {
             self.check_no_blocking_operation(stack)?;
             self.check_stack_unchanged(&release.commit)?;
             if self.active_release(stack).is_some() {
-                self.supersede_release(stack, "a restore has replaced it".to_owned());
+                self.supersede_release(at, stack, "a restore has replaced it".to_owned());
                 self.touched.mark_all_assignments(index);
             }
         }

@@ -1,0 +1,119 @@
+//! Tests that a webhook with default settings gets one message for each release and failed job.
+
+use std::fs;
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+use testhosts::{LocalNode, eventually};
+
+use super::helpers::{WAIT_LIMIT, cluster, run, text};
+use crate::api::receiver::Receiver;
+
+/// Returns whether the release has succeeded.
+fn deploy(node: &LocalNode, services: &Value) -> bool {
+    let file = node.state_dir().with_file_name("compose.yml");
+    fs::write(&file, json!({"services": services}).to_string()).unwrap();
+    let line = format!(
+        "stack deploy --wait-timeout 60s --resolve-image never -c {} shop",
+        file.display()
+    );
+    node.swarmr(&Vec::from_iter(line.split(' ')))
+        .unwrap()
+        .succeeded()
+}
+
+fn web(image: &str) -> Value {
+    json!({"web": {"image": image, "environment": {"KEY": "hunter2"}, "deploy": {
+        "update_config": {"monitor": "300ms", "failure_action": "rollback"},
+        "rollback_config": {"monitor": "100ms"},
+    }}})
+}
+
+/// Waits for `count` messages, and returns the type, action and outcome of each, and their attributes.
+fn messages(receiver: &Receiver, count: usize) -> (Vec<String>, Vec<Value>) {
+    let received = eventually("the messages arrive", WAIT_LIMIT, || {
+        let received = receiver.received();
+        ensure!(received.len() >= count, "{received:?}");
+        Ok(received)
+    });
+    let summarize = |event: Value| {
+        assert!(!event.to_string().contains("hunter2"), "{event}");
+        let words = ["/Type", "/Action", "/Actor/Attributes/outcome"].map(|it| text(&event, it));
+        (words.join(" "), event["Actor"]["Attributes"].clone())
+    };
+    received
+        .unwrap()
+        .iter()
+        .map(|it| summarize(it.event()))
+        .unzip()
+}
+
+#[test]
+fn each_release_and_rollback_sends_one_message() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let receiver = Receiver::start();
+    run(node, &format!("webhook create ops {}", receiver.url()));
+    assert!(deploy(node, &web("web:1")));
+    assert!(!deploy(node, &web("broken:2")));
+    messages(&receiver, 2);
+    assert!(deploy(node, &web("web:3")));
+    run(node, "stack rollback shop");
+
+    let (summaries, attributes) = messages(&receiver, 4);
+    let expected = [
+        "deploy succeeded",
+        "deploy failed",
+        "deploy succeeded",
+        "rollback succeeded",
+    ];
+    assert_eq!(summaries, expected.map(|it| format!("release {it}")));
+    let failed = &attributes[1];
+    assert_eq!(failed["release"], "2");
+    assert_eq!(failed["service"], "shop_web");
+    assert_eq!(failed["rolledBack"], "true");
+    assert!(text(failed, "/by").starts_with("uid:"), "{failed}");
+    assert!(text(failed, "/cause").contains("shop_web"), "{failed}");
+    assert_eq!(attributes[3]["to"], "1");
+}
+
+#[test]
+fn a_failed_job_sends_one_message_and_a_failed_migration_only_its_release() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let receiver = Receiver::start();
+    run(node, &format!("webhook create ops {}", receiver.url()));
+    let job = json!({"mode": "replicated-job", "restart_policy": {"condition": "none"}});
+    assert!(!deploy(
+        node,
+        &json!({"migrate": {"image": "broken:1", "deploy": job}})
+    ));
+    messages(&receiver, 1);
+    run(
+        node,
+        "service create -d --name report --mode replicated-job --restart-condition none broken:1",
+    );
+    eventually("the alert is raised", WAIT_LIMIT, || {
+        let alerts = node.api().get("/swarmr/v1/status")?["alerts"].to_string();
+        ensure!(alerts.contains("run 0 of report has failed"), "{alerts}");
+        Ok(())
+    })
+    .unwrap();
+    // Messages are sent in order, so one for the alert would precede this one.
+    run(node, "service update -d --force report");
+
+    let (summaries, attributes) = messages(&receiver, 3);
+    assert_eq!(
+        summaries,
+        [
+            "release deploy failed",
+            "job fail failed",
+            "job fail failed"
+        ]
+    );
+    let failed = &attributes[1];
+    assert_eq!(failed["name"], "report");
+    assert_eq!(failed["next"], "swarmr service logs report");
+    assert!(text(failed, "/by").starts_with("uid:"), "{failed}");
+    assert!(!text(failed, "/cause").is_empty(), "{failed}");
+}
