@@ -5,8 +5,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Result, ensure};
-use testhosts::{Fixture, Host, Hosts, Output, Setup, assert_cases};
+use testhosts::{Fixture, Host, Hosts, Output, Setup, assert_cases, eventually};
 
+use super::WAIT_LIMIT;
 use super::sshd::{self, GUEST};
 
 const LIST_NODES: &str = "node ls --format '{{.Hostname}}'";
@@ -30,6 +31,65 @@ fn commands_reach_the_daemon_through_ssh() {
 fn extended_host_with_an_older_swarmr_is_reached_by_forwarding() {
     let check: Check = ("older_host", older_host);
     assert_cases(|| Pair::new(&[]), [check]);
+}
+
+#[test]
+fn extended_context_reaches_the_next_manager() {
+    let hosts = Hosts::new(&Setup::swarmr(4, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
+    hosts.explain(next_manager(&hosts)).unwrap();
+}
+
+fn next_manager(hosts: &Hosts) -> Result<()> {
+    let client = &hosts[0];
+    let first = &hosts[1];
+    sshd::prepare_client(client)?;
+    for manager in hosts.iter().skip(1) {
+        sshd::start(manager, &manager.address().to_string(), client, &[])?;
+        manager.start_fake_daemon(&[])?;
+    }
+    first.swarmr(&["init"])?.ok()?;
+    let token = first.swarmr(&["join-token", "-q", "manager"])?.ok()?;
+    let address = first.address();
+    for manager in hosts.iter().skip(2) {
+        manager
+            .swarmr(&["join", "--token", &token, &format!("{address}:2377")])?
+            .ok()?;
+    }
+    let create = format!("docker context create prod --docker host=ssh://root@{address}");
+    client.sh(&create)?.ok()?;
+    eventually("three managers are listed", WAIT_LIMIT, || {
+        let listed = client.sh("swarmr --context prod node ls")?.ok()?;
+        ensure!(listed.matches("Reachable").count() == 2, "{listed}");
+        Ok(())
+    })?;
+
+    let check = |name: &str| -> Result<()> {
+        eventually("the others have a leader", WAIT_LIMIT, || {
+            hosts[2].swarmr(&["config", "ls"])?.ok()
+        })?;
+        let output = client.sh(&format!(
+            "echo x | swarmr --context prod config create {name} -"
+        ))?;
+        ensure!(
+            output.succeeded() && output.stderr.contains("trying the manager"),
+            "{output}"
+        );
+        hosts[2]
+            .swarmr(&["config", "inspect", name])?
+            .ok()
+            .map(drop)
+    };
+    first.kill_daemon()?;
+    check("without-daemon")?;
+    for command in [
+        "--context prod leave --force",
+        "--context prod node update --availability drain self",
+    ] {
+        let output = client.sh(&format!("swarmr {command}"))?;
+        ensure!(!output.succeeded(), "{output}");
+    }
+    first.link_down()?;
+    check("without-host")
 }
 
 struct Pair(Hosts);

@@ -33,7 +33,7 @@ use self::commands::{
     node, op, operation, ps, registry, route, selector, service, stack, status, system, ui,
     uninstall, upgrade, user, volume, webhook,
 };
-use self::connect::{endpoint, options};
+use self::connect::{endpoint, known_managers, options};
 use self::host::check;
 use args::{Cli, Command};
 use connect::context::Context;
@@ -130,6 +130,9 @@ fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         );
         if !is_for_one_node && !cli.command.acts_on_local_host() {
             cli.global.select_only_cluster();
+            let stays =
+                cli.global.stale || matches!(cli.command, Command::Unlock | Command::Upgrade(_));
+            cli.global.tries_other_managers = cli.global.context.is_some() && !stays;
         }
     }
     let problem = match cli.global.namespace.as_deref().filter(|_| names_namespace) {
@@ -196,7 +199,11 @@ fn execute(command: ClientCommand, openapi: Option<fn() -> serde_json::Value>) -
         Ok(client) => Context::new(client),
         Err(failure) => return finish(&failure, &request_id, debug),
     };
+    let is_about_nodes = matches!(command, Command::Node { .. });
     let done = runtime.block_on(dispatch(&context, &global, command, openapi));
+    if global.tries_other_managers {
+        runtime.block_on(known_managers::refresh(&context, is_about_nodes));
+    }
     if let Some(age) = context.client.age() {
         let when = match age.as_str() {
             "unknown" => "none since this manager started".to_owned(),

@@ -8,7 +8,7 @@ use swarmr_net_core::tls::TlsClient;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::managers::Managers;
-use crate::ssh::{Ssh, SshAddress};
+use crate::ssh::{Ssh, SshAddress, SshManager};
 use crate::{Client, ClientError};
 
 /// Credentials for mutual TLS with remote managers. All fields are PEM.
@@ -71,6 +71,33 @@ impl Client {
         Self {
             transport: Transport::Ssh(Arc::new(Ssh::new(address, show))),
             ..Self::new(Path::new(&name), request_id)
+        }
+    }
+
+    /// Like [`Self::with_fallbacks`], for a client over SSH that has not logged in yet.
+    #[must_use]
+    pub fn with_ssh_fallbacks(mut self, managers: Vec<SshManager>) -> Self {
+        if let Transport::Ssh(ssh) = &mut self.transport {
+            *ssh = Arc::new(ssh.with_fallbacks(managers));
+        }
+        self
+    }
+
+    /// Returns whether the client last reached another manager than its own.
+    pub fn uses_fallback(&self) -> bool {
+        match &self.transport {
+            Transport::Manager(managers) => managers.uses_fallback(),
+            Transport::Ssh(ssh) => ssh.uses_fallback(),
+            Transport::Socket | Transport::InProcess(_) => false,
+        }
+    }
+
+    /// Returns whether the client has reached another host, so that a request needs no new login.
+    pub async fn has_connected(&self) -> bool {
+        match &self.transport {
+            Transport::Manager(managers) => managers.has_connected(),
+            Transport::Ssh(ssh) => ssh.is_logged_in().await,
+            Transport::Socket | Transport::InProcess(_) => false,
         }
     }
 

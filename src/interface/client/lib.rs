@@ -56,7 +56,7 @@ use self::error::{decode, error_from_response};
 use self::exchange::Content;
 pub use self::one_off::OneOffJob;
 pub use self::request::Request;
-pub use self::ssh::{SshAddress, SshAddressError, serve_relay, socket_directory};
+pub use self::ssh::{SshAddress, SshAddressError, SshManager, serve_relay, socket_directory};
 use self::stale::Stale;
 pub use self::streamed::Streamed;
 pub use self::target::{filters, target};

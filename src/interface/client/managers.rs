@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -22,6 +22,7 @@ pub(crate) struct Managers {
     pub(crate) addresses: Vec<(String, u16)>,
     /// The position of the address that worked last, so that a command stays with one manager.
     current: Arc<AtomicUsize>,
+    has_connected: Arc<AtomicBool>,
     tls_client: TlsClient,
 }
 
@@ -30,8 +31,17 @@ impl Managers {
         Self {
             addresses: vec![(host.to_owned(), port)],
             current: Arc::default(),
+            has_connected: Arc::default(),
             tls_client,
         }
+    }
+
+    pub(crate) fn has_connected(&self) -> bool {
+        self.has_connected.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn uses_fallback(&self) -> bool {
+        self.current.load(Ordering::Relaxed) != 0
     }
 
     /// Has the next connection start with the address after the one that worked last.
@@ -55,6 +65,7 @@ impl Managers {
             match result {
                 Ok(stream) => {
                     self.current.store(position, Ordering::Relaxed);
+                    self.has_connected.store(true, Ordering::Relaxed);
                     return Ok(stream);
                 }
                 Err(error) if position == 0 => first_error = error,

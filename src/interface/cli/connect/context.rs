@@ -86,6 +86,13 @@ impl Context {
             return Ok(name.to_owned());
         }
         let info = self.swarm_info().await?;
+        if self.client.uses_fallback() {
+            return Err(Failure::new(
+                Exit::Conflict,
+                "another manager has answered, so \"self\" would mean another node",
+            )
+            .next("Name the node. \"swarmr node ls\" lists them."));
+        }
         if info.node_id.is_empty() {
             return Err(
                 Failure::new(Exit::Conflict, "this node is not part of a swarm")

@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use swarmr_client::{Client, Identity, SshAddress};
 
 use super::credentials::Credentials;
+use super::known_managers::KnownManagers;
 use super::options::Global;
 use crate::output::escape_controls;
 use crate::output::failure::{Exit, Failure};
@@ -60,9 +61,20 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
         (None, Some(host)) => (host.clone(), certificate_dir()),
         (None, None) => return Ok(Client::new(&global.socket(), request_id)),
     };
+    let known_managers = |client: &Client| {
+        if global.tries_other_managers {
+            KnownManagers::of(client)
+        } else {
+            KnownManagers::default()
+        }
+    };
     let (host, port) = match host {
         Host::Socket(path) => return Ok(Client::new(&path, request_id)),
-        Host::Ssh(address) => return Ok(Client::over_ssh(address, show_ssh_message, request_id)),
+        Host::Ssh(address) => {
+            let client = Client::over_ssh(address.clone(), show_ssh_message, request_id);
+            let others = known_managers(&client).over_ssh(&address);
+            return Ok(client.with_ssh_fallbacks(others));
+        }
         Host::Manager { host, port } => (host, port),
     };
     let read = |name: &str| {
@@ -84,7 +96,8 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
     };
     let client = Client::remote(&host, port, &identity, request_id).map_err(Failure::error)?;
     let fallbacks = global.credentials.iter().flat_map(Credentials::fallbacks);
-    Ok(client.with_fallbacks(fallbacks))
+    let known = known_managers(&client).with_port(port);
+    Ok(client.with_fallbacks(fallbacks.chain(known)))
 }
 
 pub(crate) fn show_ssh_message(line: &str) {

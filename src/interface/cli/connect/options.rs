@@ -292,6 +292,9 @@ pub(crate) struct Global {
     /// Set only if they apply to `host`.
     #[arg(skip)]
     pub(crate) credentials: Option<Credentials>,
+    /// Set for a context, unless the command is about the node at its address.
+    #[arg(skip)]
+    pub(crate) tries_other_managers: bool,
     /// Read from this manager's own state, which may be out of date; works without a quorum
     #[arg(long)]
     pub(crate) stale: bool,

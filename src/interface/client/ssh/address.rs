@@ -60,6 +60,15 @@ impl SshAddress {
         }
     }
 
+    /// Returns the same login on another host, unless that is no valid one.
+    pub fn with_host(&self, host: &str) -> Option<Self> {
+        let is_valid = is_plain(host, "._-") || host.parse::<Ipv6Addr>().is_ok();
+        is_valid.then(|| Self {
+            host: host.to_owned(),
+            ..self.clone()
+        })
+    }
+
     /// Returns the arguments that select this destination for `ssh`. Only a remote command may follow them.
     pub fn destination(&self) -> Vec<String> {
         let mut arguments = Vec::new();

@@ -96,9 +96,15 @@ fn local_socket(directory: &TempDir) -> PathBuf {
 
 impl Session {
     /// Logs in. `show` receives each line that ssh or the remote shell prints as an error.
-    pub(super) async fn log_in(address: &SshAddress, show: fn(&str)) -> Result<Self, LoginError> {
+    /// `connect_timeout` replaces the default one.
+    pub(super) async fn log_in(
+        address: &SshAddress,
+        connect_timeout: Option<Duration>,
+        show: fn(&str),
+    ) -> Result<Self, LoginError> {
+        let option = connect_timeout.map(|it| format!("-oConnectTimeout={}", it.as_secs()));
         let logging_in = async {
-            match Self::with_relay(address, show).await? {
+            match Self::with_relay(address, option.as_deref(), show).await? {
                 Some(session) => Ok(session),
                 None => Self::with_forwarding(address, show).await,
             }
@@ -108,14 +114,18 @@ impl Session {
     }
 
     /// Returns `None` if the host has no relay.
-    async fn with_relay(address: &SshAddress, show: fn(&str)) -> Result<Option<Self>, LoginError> {
+    async fn with_relay(
+        address: &SshAddress,
+        option: Option<&str>,
+        show: fn(&str),
+    ) -> Result<Option<Self>, LoginError> {
         let socket = address.socket();
         // The audit log shows this name, because several people may share the host's account.
         let user = env::var("SUDO_USER").or_else(|_| env::var("USER"));
         let user = quote(&format!("{SSH_USER_VARIABLE}={}", user.unwrap_or_default()));
         let script =
             format!("env {user} swarmr --socket {socket} ssh-relay 2>/dev/null || echo {NO_RELAY}");
-        let options = ["-oClearAllForwardings=yes"];
+        let options = Vec::from_iter(option.into_iter().chain(["-oClearAllForwardings=yes"]));
         let started = start(address, &options, &script, show).await?;
         if !started.has_relay {
             return Ok(None);
@@ -167,8 +177,9 @@ impl SshAddress {
     pub fn command(&self, options: &[&str], remote: &str) -> Command {
         let mut command = Command::new("ssh");
         command
-            .args(OPTIONS)
+            // The first value of an option counts.
             .args(options)
+            .args(OPTIONS)
             .args(self.destination())
             .arg(remote)
             .stdin(Stdio::piped())

@@ -2,16 +2,18 @@
 //!
 //! A client logs in once, before its first request. `ssh` runs `swarmr ssh-relay` on the host, and
 //! `relay` carries all connections over that one command. `login` falls back to ssh's forwarding on a
-//! host whose swarmr has no relay.
+//! host whose swarmr has no relay. `failover` tries the cluster's other managers.
 
 mod address;
 mod directory;
+mod failover;
 mod login;
 mod relay;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use swarmr_io::pipe::Pipe;
@@ -20,6 +22,7 @@ use tokio::sync::Mutex;
 
 pub use self::address::{SshAddress, SshAddressError};
 pub use self::directory::socket_directory;
+pub use self::failover::SshManager;
 use self::login::{Channel, LoginError, Session};
 pub use self::relay::serve_relay;
 
@@ -30,6 +33,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Ssh {
     pub(crate) address: SshAddress,
+    others: Vec<SshManager>,
+    uses_fallback: AtomicBool,
     show: fn(&str),
     state: Mutex<State>,
 }
@@ -45,8 +50,29 @@ impl Ssh {
     pub(crate) fn new(address: SshAddress, show: fn(&str)) -> Self {
         Self {
             address,
+            others: Vec::new(),
+            uses_fallback: AtomicBool::new(false),
             show,
             state: Mutex::new(State::New),
+        }
+    }
+
+    /// Returns a new login, which tries `others` if this one's daemon does not respond.
+    pub(crate) fn with_fallbacks(&self, others: Vec<SshManager>) -> Self {
+        Self {
+            others,
+            ..Self::new(self.address.clone(), self.show)
+        }
+    }
+
+    pub(crate) fn uses_fallback(&self) -> bool {
+        self.uses_fallback.load(Ordering::Relaxed)
+    }
+
+    pub(crate) async fn is_logged_in(&self) -> bool {
+        match &mut *self.state.lock().await {
+            State::LoggedIn(session) => session.is_open(),
+            State::New | State::Failed { .. } => false,
         }
     }
 
@@ -94,8 +120,9 @@ impl Ssh {
             State::New | State::Failed { .. } => {}
         }
         // Boxed, so that the future of every request does not grow by this one.
-        match Box::pin(Session::log_in(&self.address, self.show)).await {
-            Ok(session) => {
+        match Box::pin(failover::log_in(&self.address, &self.others, self.show)).await {
+            Ok((session, is_fallback)) => {
+                self.uses_fallback.store(is_fallback, Ordering::Relaxed);
                 let channel = session.channel.clone();
                 *state = State::LoggedIn(Box::new(session));
                 Ok(channel)

@@ -17,7 +17,7 @@ use super::{get_swarm, lock, token, update};
 use crate::commands::values;
 use crate::connect::context::Context;
 use crate::connect::options::{DEFAULT_ENGINE, Global, MachineFlags};
-use crate::connect::{docker_context, endpoint};
+use crate::connect::{docker_context, endpoint, known_managers};
 use crate::host::artifact::Artifact;
 use crate::host::launch;
 use crate::host::remote::plan::{DEFAULT_VXLAN_PORT, EngineChoice, Entry, Goal, missing_managers};
@@ -133,6 +133,7 @@ pub(super) async fn init(
         ids.push(prepared.enter(index, &manager).await?);
     }
     prepared.print_nodes(&ids)?;
+    known_managers::learn(&manager, &ids, request.hosts).await;
     docker_context::create_over_ssh(context, first, request.is_quiet);
     Ok(())
 }
@@ -178,6 +179,7 @@ pub(crate) async fn add(context: &Context, global: &Global, args: &AddArgs) -> R
         ids.push(prepared.enter(index, context).await?);
     }
     prepared.print_nodes(&ids)?;
+    known_managers::learn(context, &ids, &args.hosts).await;
     let is_listed = |node: &Node| ids.contains(&node.id.to_string());
     if args.ssh.open_firewall && !nodes.iter().all(is_listed) {
         context.say(&format!(
