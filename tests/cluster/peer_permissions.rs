@@ -169,6 +169,9 @@ impl Attacker {
                 from: Vec::new(),
                 is_required: true,
             },
+            Request::ImageProgress => ControlRequest::ImageProgress {
+                image: format!("sha256:{}", "0".repeat(64)).parse().unwrap(),
+            },
             Request::Moved => ControlRequest::Moved {
                 start: 1,
                 addr: "127.0.0.1:1".to_owned(),

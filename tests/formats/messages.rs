@@ -240,6 +240,9 @@ fn call_format_is_compatible_with_releases() {
         ControlRequest::StackOutcome {
             stack: text("shop"),
         },
+        ControlRequest::ImageProgress {
+            image: format!("sha256:{}", "7".repeat(64)).parse().unwrap(),
+        },
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -402,6 +405,10 @@ fn call_format_is_compatible_with_releases() {
             ..ComposeProject::default()
         })),
         ControlResponse::StackOutcome(StackOutcome::Deployed),
+        ControlResponse::ImageProgress(Some(image::ImageProgress {
+            received_bytes: 1,
+            total_bytes: 2,
+        })),
     ];
     check_all_variants_as(
         &mut group,

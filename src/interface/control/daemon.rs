@@ -454,7 +454,13 @@ pub trait ImageControl: Send + Sync {
     async fn prepare_build(&self, _node: &Node, _name: &str) {}
 
     /// Returns once a second node has a namespace's new build, unless the cluster has only one.
-    async fn copy_build(&self, _reference: &str, _namespace: &str) -> Result<(), NodeRequestError> {
+    /// `progress` gets a line for the user every few seconds.
+    async fn copy_build(
+        &self,
+        _reference: &str,
+        _namespace: &str,
+        _progress: watch::Sender<String>,
+    ) -> Result<(), NodeRequestError> {
         Ok(())
     }
 

@@ -84,6 +84,7 @@ pub(crate) async fn answer(
         | ControlRequest::PrepareBuild { .. }
         | ControlRequest::Slots(_)
         | ControlRequest::CopyImage { .. }
+        | ControlRequest::ImageProgress { .. }
         | ControlRequest::HandOverImages
         | ControlRequest::Upgrade(_)
         | ControlRequest::StoreArtifact(_)

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::import::ComposeProject;
-use swarmr_spec::{NodeId, Timestamp};
+use swarmr_spec::{Digest, NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec::{self, DecodeError, EncodeError};
 use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
@@ -11,7 +11,7 @@ use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 
 use crate::examination::DriftReport;
 use crate::image::copies::StrandedImage;
-use crate::image::{HeldImage, NeededImages};
+use crate::image::{HeldImage, ImageProgress, NeededImages};
 use crate::import::{ImportRequest, StackOutcome};
 use crate::logs::{LogFilter, RetainedLog};
 use crate::release::{ReleaseFacts, ReleaseQuery};
@@ -132,6 +132,8 @@ pub enum ControlRequest {
     Import(Box<ImportRequest>),
     /// From a node that has stopped such a project to a manager: report what has become of its stack.
     StackOutcome { stack: String },
+    /// From a manager to a node: report how far the copy of this image is.
+    ImageProgress { image: Digest },
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -188,6 +190,8 @@ pub enum ControlResponse {
     ReleaseFacts(ReleaseFacts),
     ComposeProject(Box<ComposeProject>),
     StackOutcome(StackOutcome),
+    /// `None` if the node is not receiving the image.
+    ImageProgress(Option<ImageProgress>),
 }
 
 /// The result of probing a node at its recorded address.

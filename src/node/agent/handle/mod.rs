@@ -15,12 +15,12 @@ use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::fence::Moment;
 use swarmr_net::quic::Connection;
 use swarmr_protocol::examination::DriftReport;
-use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_protocol::image::{HeldImage, ImageHolder, ImageProgress};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad, ProxyStatus};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_runtime::{LABEL_TASK, RuntimeError};
-use swarmr_spec::{ClusterId, NodeId, ServiceId, TaskId, Timestamp};
+use swarmr_spec::{ClusterId, Digest, NodeId, ServiceId, TaskId, Timestamp};
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::certificate::NodeCertificate;
@@ -383,6 +383,10 @@ impl Agent {
     ) -> Result<(), CopyError> {
         let copier = self.copier.as_ref().ok_or(CopyError::NoSource)?;
         copier.copy(reference, from, is_required).await
+    }
+
+    pub fn image_progress(&self, image: Digest) -> Option<ImageProgress> {
+        self.images.as_ref()?.progress(image)
     }
 
     /// Fails unless [`Self::shares_images`].

@@ -127,6 +127,7 @@ impl Images {
         // Shuffle, so that nodes do not all request the same layer at once.
         let mut missing: Vec<ImageLayer> = missing.into_values().collect();
         missing.shuffle(&mut rand::rng());
+        let _receiving = self.start_receiving(image, missing.clone());
         let layers: Vec<Arc<Layer>> = stream::iter(missing)
             .map(|layer| self.layer(image, layer, holders))
             .buffer_unordered(CONCURRENT_LAYERS)

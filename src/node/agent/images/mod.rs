@@ -33,6 +33,7 @@ mod lookup;
 mod manifest;
 mod obtain;
 mod peers;
+mod progress;
 mod records;
 pub(crate) mod registry;
 mod serve;
@@ -48,7 +49,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use swarmr_net::quic::Pool;
-use swarmr_protocol::image::{HeldImage, ImageContents, ImagePlatform};
+use swarmr_protocol::image::{HeldImage, ImageContents, ImageLayer, ImagePlatform};
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::{Bounded, ImageEngine};
 use swarmr_spec::{Digest, ServiceId, Timestamp};
@@ -96,6 +97,8 @@ pub(crate) struct Images {
     known: Mutex<ContentsCache>,
     layer_sizes: Arc<store::LayerSizes>,
     digest_locks: KeyedLock<Digest>,
+    /// The missing layers of each image that is being fetched.
+    receiving: Mutex<BTreeMap<Digest, Vec<ImageLayer>>>,
     /// Held for each reference that this node is copying at the request of a manager.
     copying: KeyedLock<String>,
     /// Tasks of a service that start together share one attempt to get their image.
@@ -126,6 +129,7 @@ impl Images {
             known: Mutex::default(),
             layer_sizes: Arc::default(),
             digest_locks: KeyedLock::default(),
+            receiving: Mutex::default(),
             copying: KeyedLock::default(),
             polls: arrival::Polls::default(),
         }

@@ -601,9 +601,14 @@ impl ImageControl for Daemon {
         }
     }
 
-    async fn copy_build(&self, reference: &str, namespace: &str) -> Result<(), NodeRequestError> {
+    async fn copy_build(
+        &self,
+        reference: &str,
+        namespace: &str,
+        progress: watch::Sender<String>,
+    ) -> Result<(), NodeRequestError> {
         let local_node = self.local_node().map_err(NodeRequestError::new)?;
-        let copied = local_node.copy_build(reference, namespace).await;
+        let copied = local_node.copy_build(reference, namespace, progress).await;
         copied.map_err(NodeRequestError::new)
     }
 

@@ -296,6 +296,9 @@ impl Node {
                     is_required,
                 },
             ) => to_response(self.agent.copy_image(&reference, from, is_required).await),
+            (_, ControlRequest::ImageProgress { image }) => {
+                ControlResponse::ImageProgress(self.agent.image_progress(image))
+            }
             (Some(_), ControlRequest::HandOverImages) => respond(
                 Box::pin(self.hand_over_images(from)).await,
                 ControlResponse::StrandedImages,

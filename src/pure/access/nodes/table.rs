@@ -94,6 +94,7 @@ table! {
         PruneImages      Manager   Any
         PrepareBuild     Manager   Any
         CopyImage        Manager   Any
+        ImageProgress    Manager   Any
         RetainedLogs     Manager   Any
         RetainedLogPart  Manager   Any
         Upgrade          Manager   Any
@@ -225,6 +226,7 @@ impl From<&ControlRequest> for Request {
             ControlRequest::PruneImages { .. } => Self::PruneImages,
             ControlRequest::PrepareBuild { .. } => Self::PrepareBuild,
             ControlRequest::CopyImage { .. } => Self::CopyImage,
+            ControlRequest::ImageProgress { .. } => Self::ImageProgress,
             ControlRequest::HandOverImages => Self::HandOverImages,
             ControlRequest::Moved { .. } => Self::Moved,
             ControlRequest::MemberId => Self::MemberId,
@@ -362,6 +364,7 @@ mod tests {
                 PruneImages,
                 PrepareBuild,
                 CopyImage,
+                ImageProgress,
                 RetainedLogs,
                 RetainedLogPart,
                 Upgrade,

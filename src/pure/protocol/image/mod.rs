@@ -8,6 +8,7 @@ mod holder;
 mod platform;
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -91,6 +92,25 @@ pub struct ImageContents {
 pub struct ImageLayer {
     pub digest: Digest,
     pub bytes: u64,
+}
+
+/// How much a node has received of the layers that it lacks of an image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageProgress {
+    pub received_bytes: u64,
+    pub total_bytes: u64,
+}
+
+impl fmt::Display for ImageProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const MB: u64 = 1_000_000;
+        let total = self.total_bytes.div_ceil(MB);
+        if self.received_bytes < self.total_bytes {
+            write!(f, "{} of {total} MB", self.received_bytes / MB)
+        } else {
+            write!(f, "loading {total} MB into the engine")
+        }
+    }
 }
 
 /// The part of a layer that a node can send.

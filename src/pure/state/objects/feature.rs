@@ -105,6 +105,8 @@ features! {
             nodes: "The volume's node",
             until_then: "An archive is restored with its top folder.";
         MailWebhooks => "[Webhooks that send e-mail](monitoring.md#e-mail)";
+        /// A node reports how much of an image it has received.
+        ImageProgress;
         /// A release records when it has ended.
         ReleaseEnds;
         /// A rollout records that it waits for another service.

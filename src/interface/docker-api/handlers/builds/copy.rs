@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarmr_api_types::build::{BuildEvent, BuiltImage};
 use swarmr_builder::EventSender;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::context::Api;
@@ -19,13 +20,23 @@ pub(super) async fn to_second_node(
     events: &EventSender,
 ) -> BuiltImage {
     let reference = image.reference.clone();
-    let mut copying = api.control.built_images().copy_build(&reference, namespace);
+    let (progress, mut lines) = watch::channel(String::new());
+    let mut copying = api
+        .control
+        .built_images()
+        .copy_build(&reference, namespace, progress);
     let copied = match timeout(QUIET_WAIT, &mut copying).await {
         Ok(copied) => copied,
         Err(_) => {
-            let line = "copying the image to another node".to_owned();
-            events.send(BuildEvent::Output { line }).await;
-            copying.await
+            let mut line = "copying the image to another node".to_owned();
+            loop {
+                events.send(BuildEvent::Output { line }).await;
+                tokio::select! {
+                    copied = &mut copying => break copied,
+                    Ok(()) = lines.changed() => {}
+                }
+                line = lines.borrow_and_update().clone();
+            }
         }
     };
     if let Err(error) = copied {

@@ -1,6 +1,7 @@
 //! One attempt to obtain an image, which tries its sources in order.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use swarmr_protocol::image::{
     ImageHolder, ImageOrigin, ImagePlatform, select_holder, without_superseded,
@@ -9,6 +10,7 @@ use swarmr_runtime::{PullPolicy, Runtime, RuntimeError};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{NodeId, build, image};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::ObtainedImage;
 use crate::images::Images;
@@ -16,6 +18,8 @@ use crate::images::fetch::FetchError;
 use crate::images::lookup::LocalImage;
 use crate::images::registry::{self, Login};
 
+/// Each report becomes a task's status, which the managers replicate.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of distinct image IDs that a node tries to copy for a pinned reference before it
 /// pulls from the registry.
 const CANDIDATES_MAX: usize = 3;
@@ -220,11 +224,21 @@ impl Attempt<'_> {
             }
         }
         let host = &source.hostname;
-        self.report(format!("fetching image {reference} from node {host}"));
+        let activity = format!("fetching image {reference} from node {host}");
+        self.report(activity.clone());
         let local_node = images.peers.membership().map(|(local_node, _)| local_node);
         let mut others = holders.to_vec();
         others.retain(|holder| Some(holder.node) != local_node);
-        match images.fetch(source.image, &others).await {
+        let mut fetching = Box::pin(images.fetch(source.image, &others));
+        let fetched = loop {
+            if let Ok(fetched) = timeout(PROGRESS_INTERVAL, &mut fetching).await {
+                break fetched;
+            }
+            if let Some(progress) = images.progress(source.image) {
+                self.report(format!("{activity}: {progress}"));
+            }
+        };
+        match fetched {
             Ok(view) => {
                 images.register_copy(&view, reference, source).await?;
                 images.obtained_by_id(view.id, reference).await.map(Some)

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as Certified};
 use swarmr_net::quic::{Access, Credentials, Endpoint, PoolOptions, Router, serve_calls};
 use swarmr_protocol::IMAGE;
-use swarmr_protocol::image::{Found, ImageLayer, ImageRequest, ImageResponse, LayerOffer};
+use swarmr_protocol::image::{Found, ImageRequest, ImageResponse, LayerOffer};
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::{ClusterId, NodeId, Role};
 use swarmr_state::assignment::{AssignedRouting, ManagerAddr, Stamp};

@@ -257,3 +257,29 @@ async fn a_pinned_image_never_runs_by_a_tag_that_can_move() {
     let obtained = nodes[0].obtain_image(&format!("{NAME}@{loaded}")).await;
     assert_eq!(obtained.unwrap().name, Some(loaded.to_string()));
 }
+
+#[tokio::test]
+async fn progress_counts_the_missing_layers_while_an_image_is_received() {
+    let nodes = nodes(1);
+    let images = &nodes[0].images;
+    let image = digest_of(b"image");
+    let layer = |name: &[u8], bytes| ImageLayer {
+        digest: digest_of(name),
+        bytes,
+    };
+    let missing = vec![layer(b"a", 3_000_000), layer(b"b", 1_500_000)];
+    let shown = || images.progress(image).map(|it| it.to_string());
+    let receiving = images.start_receiving(image, missing.clone());
+    let first = images.cache.begin(missing[0]).unwrap();
+    first.set_available(2_000_000);
+    assert_eq!(shown().unwrap(), "2 of 5 MB");
+    first.set_available(3_000_000);
+    images
+        .cache
+        .begin(missing[1])
+        .unwrap()
+        .set_available(1_500_000);
+    assert_eq!(shown().unwrap(), "loading 5 MB into the engine");
+    drop(receiving);
+    assert_eq!(shown(), None);
+}

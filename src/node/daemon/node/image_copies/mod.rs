@@ -8,6 +8,7 @@ mod leader;
 mod restore;
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use swarmr_control::status::name;
 use swarmr_manager::peers::ask;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
-use swarmr_protocol::image::ImageHolder;
 use swarmr_protocol::image::copies::{
     BUILD_COPIES, ImageUse, is_usable, needs_copy, select_source,
 };
+use swarmr_protocol::image::{ImageHolder, ImageProgress};
 use swarmr_spec::NodeId;
-use swarmr_state::{Node as ClusterNode, State};
-use tokio::sync::mpsc;
+use swarmr_state::{Feature, Node as ClusterNode, State};
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -30,6 +31,7 @@ use super::Node;
 
 const COPY_DEADLINE: Duration = Duration::from_secs(10 * 60);
 const PING_DEADLINE: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_COPIES: usize = 8;
 /// Number of nodes that may fail to take an image in one attempt.
 const FAILURES_MAX: usize = 3;
@@ -62,8 +64,8 @@ struct Copies<'a> {
     keepers: BTreeSet<NodeId>,
     /// Neither counts as a keeper nor gets a copy.
     departing: Option<NodeId>,
-    /// Whether a build waits for the copy, so that a frozen target must not use up `COPY_DEADLINE`.
-    is_urgent: bool,
+    /// Set if a build waits for the copy. A frozen target must then not use up `COPY_DEADLINE`.
+    progress: Option<watch::Sender<String>>,
 }
 
 impl<'a> Copies<'a> {
@@ -95,7 +97,7 @@ impl<'a> Copies<'a> {
                 .collect(),
             holders,
             departing: None,
-            is_urgent: false,
+            progress: None,
         }
     }
 
@@ -146,9 +148,13 @@ impl<'a> Copies<'a> {
 
     /// Copies a new build to a second node and to those that are expected to run it, all at once. The
     /// first message to `outcome` reports whether it has a second copy.
-    async fn distribute(&self, outcome: &mpsc::Sender<Result<(), CopyError>>) {
+    async fn distribute(
+        &self,
+        outcome: &mpsc::Sender<Result<(), CopyError>>,
+        progress: watch::Sender<String>,
+    ) {
         let mut required = self.clone();
-        required.is_urgent = true;
+        required.progress = Some(progress);
         let ensuring = async { drop(outcome.try_send(required.ensure(BUILD_COPIES).await)) };
         let mut others = self.targets().unwrap_or_default();
         if let Some(best) = others.first()
@@ -173,7 +179,11 @@ impl<'a> Copies<'a> {
     async fn copy_to(&self, target: &ClusterNode) -> Result<(), CopyError> {
         let image = &self.usage.reference;
         let node = name(target);
-        match self.request_copy(target).await {
+        let copied = tokio::select! {
+            copied = self.request_copy(target) => copied,
+            never = self.report_progress(target) => match never {},
+        };
+        match copied {
             Ok(()) => {
                 tracing::info!(image, node, "copied an image");
                 Ok(())
@@ -186,6 +196,44 @@ impl<'a> Copies<'a> {
         }
     }
 
+    async fn report_progress(&self, target: &ClusterNode) -> Infallible {
+        let Some(sender) = &self.progress else {
+            return std::future::pending().await;
+        };
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            if let Some(progress) = self.progress_on(target).await {
+                sender.send_replace(format!(
+                    "copying the image to node {}: {progress}",
+                    name(target)
+                ));
+            }
+        }
+    }
+
+    async fn progress_on(&self, target: &ClusterNode) -> Option<ImageProgress> {
+        let image = select_source(&self.usage.reference, &self.holders)?.image;
+        if target.id == self.node.id {
+            return self.node.agent.image_progress(image);
+        }
+        if !target.description.supports(Feature::ImageProgress) {
+            return None;
+        }
+        let request = ControlRequest::ImageProgress { image };
+        match ask(
+            &self.node.pool,
+            target.id,
+            &target.addr,
+            &request,
+            PING_DEADLINE,
+        )
+        .await
+        {
+            Ok(ControlResponse::ImageProgress(progress)) => progress,
+            _ => None,
+        }
+    }
+
     async fn request_copy(&self, target: &ClusterNode) -> anyhow::Result<()> {
         let reference = self.usage.reference.clone();
         let is_required = self.usage.is_required;
@@ -194,7 +242,7 @@ impl<'a> Copies<'a> {
             let copying = self.node.agent.copy_image(&reference, from, is_required);
             return Ok(timeout(COPY_DEADLINE, copying).await??);
         }
-        if self.is_urgent && !self.node.is_reachable(target.id, &target.addr).await {
+        if self.progress.is_some() && !self.node.is_reachable(target.id, &target.addr).await {
             anyhow::bail!("it does not respond");
         }
         let request = ControlRequest::CopyImage {
@@ -217,6 +265,7 @@ impl Node {
         self: Arc<Self>,
         reference: &str,
         namespace: &str,
+        progress: watch::Sender<String>,
     ) -> Result<(), CopyError> {
         let state = self.states.borrow().clone();
         if !self.can_copy_images(&state) {
@@ -229,7 +278,7 @@ impl Node {
             for _ in 0..BUILD_LOOKUPS {
                 let copies = Copies::find(&node, &state, &usage).await;
                 if !copies.holders.is_empty() {
-                    return copies.distribute(&sender).await;
+                    return copies.distribute(&sender, progress).await;
                 }
                 sleep(LOOKUP_DELAY).await;
             }
