@@ -36,6 +36,7 @@ mod machines;
 mod maintenance;
 mod messages;
 mod namespaces;
+mod oidc;
 mod operations;
 mod peer_client;
 mod peer_permissions;

@@ -17,31 +17,31 @@ use super::refusal::request;
 const PASSWORD: &str = "canary-password";
 const USERS: &str = "/swarmr/v1/users";
 
-trait Stream: Read + Write {}
+pub(super) trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 /// A browser with at most one cookie.
 #[derive(Clone)]
-struct Browser {
+pub(super) struct Browser {
     address: SocketAddr,
     host: String,
     tls: Option<Arc<ClientConfig>>,
     /// Further header lines, such as the cookie.
-    headers: String,
+    pub(super) headers: String,
 }
 
 /// A whole response, with its head.
 #[derive(Debug)]
-struct Page(String);
+pub(super) struct Page(String);
 
 impl Page {
-    fn expect(self, status: u16) -> Result<Self> {
+    pub(super) fn expect(self, status: u16) -> Result<Self> {
         let begins = format!("HTTP/1.1 {status} ");
         ensure!(self.0.starts_with(&begins), "not {status}: {}", self.0);
         Ok(self)
     }
 
-    fn between(&self, before: &str, after: &str) -> Result<&str> {
+    pub(super) fn between(&self, before: &str, after: &str) -> Result<&str> {
         let rest = self.0.split_once(before).map(|(_, rest)| rest);
         let found = rest.and_then(|rest| rest.split(after).next());
         found.with_context(|| format!("no {before}: {}", self.0))
@@ -59,7 +59,7 @@ impl Browser {
     }
 
     /// Finds the loopback port in the log, because requesting a link would open it.
-    fn on_loopback(node: &LocalNode, starts: usize) -> Result<Self> {
+    pub(super) fn on_loopback(node: &LocalNode, starts: usize) -> Result<Self> {
         eventually("the web UI is served", WAIT_LIMIT, || {
             let log = node.log(usize::MAX);
             let line = log.split("serving the web UI").nth(starts);
@@ -70,14 +70,14 @@ impl Browser {
         })
     }
 
-    fn with_cookie_of(self, other: &Self) -> Self {
+    pub(super) fn with_cookie_of(self, other: &Self) -> Self {
         Self {
             headers: other.headers.clone(),
             ..self
         }
     }
 
-    fn open(&self, method: &str, path: &str, form: &str) -> Result<Box<dyn Stream>> {
+    pub(super) fn open(&self, method: &str, path: &str, form: &str) -> Result<Box<dyn Stream>> {
         let tcp = TcpStream::connect(self.address)?;
         tcp.set_read_timeout(Some(WAIT_LIMIT))?;
         tcp.set_nodelay(true)?;
@@ -100,13 +100,13 @@ impl Browser {
         Ok(stream)
     }
 
-    fn send(&self, method: &str, path: &str, form: &str) -> Result<Page> {
+    pub(super) fn send(&self, method: &str, path: &str, form: &str) -> Result<Page> {
         let mut page = String::new();
         self.open(method, path, form)?.read_to_string(&mut page)?;
         Ok(Page(page))
     }
 
-    fn get(&self, path: &str) -> Result<Page> {
+    pub(super) fn get(&self, path: &str) -> Result<Page> {
         self.send("GET", path, "")
     }
 
@@ -115,13 +115,13 @@ impl Browser {
         self.send("POST", "/page/login", &form)
     }
 
-    fn sign_in(&mut self, name: &str) -> Result<Page> {
+    pub(super) fn sign_in(&mut self, name: &str) -> Result<Page> {
         let page = self.try_password(name, PASSWORD)?.expect(303)?;
         self.headers = format!("Cookie: {}\r\n", page.between("set-cookie: ", ";")?);
         Ok(page)
     }
 
-    fn signed_in_as(&self) -> Result<String> {
+    pub(super) fn signed_in_as(&self) -> Result<String> {
         let page = self.get("/page")?.expect(200)?;
         Ok(page.between("Signed in as ", "<")?.to_owned())
     }
@@ -131,13 +131,16 @@ fn user(name: &str, role: &str, password: &str) -> Value {
     json!({"Name": name, "Role": role, "Password": password})
 }
 
-fn create(node: &LocalNode, name: &str, role: &str) -> Result<Value> {
+pub(super) fn create(node: &LocalNode, name: &str, role: &str) -> Result<Value> {
     let path = format!("{USERS}/create");
     node.api().post(&path, &user(name, role, PASSWORD))
 }
 
 /// Reads an event stream up to the line that starts with `expected`.
-fn read_events_until(events: &mut BufReader<Box<dyn Stream>>, expected: &str) -> Result<()> {
+pub(super) fn read_events_until(
+    events: &mut BufReader<Box<dyn Stream>>,
+    expected: &str,
+) -> Result<()> {
     let mut lines = events.lines().take(100).map_while(Result::ok);
     let found = lines.find(|line| line.starts_with(expected));
     found.map(drop).with_context(|| format!("no {expected}"))

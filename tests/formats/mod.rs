@@ -11,6 +11,7 @@ mod kubernetes;
 mod later;
 mod messages;
 mod networking;
+mod oidc;
 mod one_off;
 mod operations;
 mod orphans;

@@ -61,6 +61,7 @@ fn operation_format_is_compatible_with_releases() {
         vec![Op::ChangeOperation(Box::new(
             swarmr_state::objects::volume::OperationChange::Cancel { id: 1 },
         ))],
+        vec![swarmr_state::command::OidcChange::Remove.into()],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

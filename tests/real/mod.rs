@@ -32,6 +32,7 @@ mod mounts;
 mod narrow;
 mod network;
 mod networking;
+mod oidc;
 mod one_off;
 mod outages;
 mod packages;

@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::SystemTime;
 
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair,
-    PKCS_ECDSA_P256_SHA256, SanType,
+    PKCS_ECDSA_P256_SHA256, SanType, SubjectPublicKeyInfo,
 };
 use rustls::pki_types::CertificateDer;
 
@@ -53,15 +54,27 @@ impl Ca {
         end: SystemTime,
     ) -> Result<ClientCertificate, IssueError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(sign_error)?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = subject(cluster_id, CLIENT_UNIT, name);
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = self.sign(params, &key, now, end)?;
+        let certificate = self.sign(client_params(cluster_id, name), &key, now, end)?;
         Ok(ClientCertificate {
             certificate_pem: certificate.pem(),
             key_pem: key.serialize_pem(),
             fingerprint: fingerprint(certificate.der()),
         })
+    }
+
+    /// Issues a client certificate for a SubjectPublicKeyInfo in DER. Returns its PEM and its
+    /// fingerprint.
+    pub fn certify_client(
+        &self,
+        public_key: &[u8],
+        name: &str,
+        cluster_id: &str,
+        validity: Range<SystemTime>,
+    ) -> Result<(String, [u8; 32]), IssueError> {
+        let key = SubjectPublicKeyInfo::from_der(public_key).map_err(sign_error)?;
+        let params = client_params(cluster_id, name);
+        let certificate = self.sign(params, &key, validity.start, validity.end)?;
+        Ok((certificate.pem(), fingerprint(certificate.der())))
     }
 
     /// Issues a manager's server certificate for these IP addresses and DNS names.
@@ -85,6 +98,13 @@ impl Ca {
         let certificate = self.sign(params, key, now, end)?;
         Ok(certificate.der().clone())
     }
+}
+
+fn client_params(cluster_id: &str, name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = subject(cluster_id, CLIENT_UNIT, name);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    params
 }
 
 fn subject(cluster_id: &str, unit: &str, name: &str) -> DistinguishedName {

@@ -36,6 +36,7 @@ pub mod namespace;
 pub mod network;
 pub mod network_policy;
 pub mod node;
+pub mod oidc;
 pub mod one_off;
 pub mod operation;
 pub mod page;

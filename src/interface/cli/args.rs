@@ -23,9 +23,11 @@ use crate::commands::file::FileCommand;
 use crate::commands::image::ImageCommand;
 use crate::commands::import::ImportArgs;
 use crate::commands::load::TopArgs;
+use crate::commands::login::LoginArgs;
 use crate::commands::namespace::NamespaceCommand;
 use crate::commands::network::NetworkCommand;
 use crate::commands::node::NodeCommand;
+use crate::commands::oidc::OidcCommand;
 use crate::commands::op::OpArgs;
 use crate::commands::operation::OperationCommand;
 use crate::commands::project::ENVIRONMENT_VARIABLE;
@@ -176,6 +178,13 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: UserCommand,
     },
+    /// Manage single sign-on through an OpenID Connect provider
+    Oidc {
+        #[command(subcommand)]
+        command: OidcCommand,
+    },
+    /// Sign in to a cluster through its OpenID Connect provider
+    Login(LoginArgs),
     /// Manage services
     Service {
         #[command(subcommand)]

@@ -56,6 +56,8 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "client",
             "kubeconfig",
             "user",
+            "oidc",
+            "login",
             "ca",
             "unlock",
             "unlock-key",

@@ -29,9 +29,9 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use swarmr_client::api;
 
 use self::commands::{
-    audit, backup, build, client, cluster, events, file, image, import, load, namespace, network,
-    node, op, operation, ps, registry, route, selector, service, stack, status, system, ui,
-    uninstall, upgrade, user, volume, webhook,
+    audit, backup, build, client, cluster, events, file, image, import, load, login, namespace,
+    network, node, oidc, op, operation, ps, registry, route, selector, service, stack, status,
+    system, ui, uninstall, upgrade, user, volume, webhook,
 };
 use self::connect::{endpoint, known_managers, options};
 use self::host::check;
@@ -299,6 +299,8 @@ async fn dispatch(
         Command::Rollback(args) => stack::rollback::run_in_project(context, args).await,
         Command::Maintenance(args) => stack::maintenance::run_in_project(context, &args).await,
         Command::Route { command } => route::run(context, command).await,
+        Command::Oidc { command } => oidc::run(context, command).await,
+        Command::Login(args) => login::run(context, args).await,
         Command::User { command } => user::run(context, command).await,
         Command::Service { command } => service::run(context, command).await,
         Command::Stack { command } => stack::run(context, command).await,

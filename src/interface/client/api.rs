@@ -18,6 +18,7 @@ use swarmr_api_types::import::ProjectOnNode;
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::network::Pruned;
+use swarmr_api_types::oidc::OidcInfo;
 use swarmr_api_types::operation::Operation as VolumeOperation;
 use swarmr_api_types::page::PageLinks;
 use swarmr_api_types::planning::{DrainPlan, DryRun, Explanation};
@@ -237,6 +238,11 @@ endpoints! {
         create(): POST "/swarmr/v1/users/create" => ();
         update(name): POST "/swarmr/v1/users/{name}/update" => ();
         remove(name): DELETE "/swarmr/v1/users/{name}" => ();
+    }
+    oidc {
+        inspect(): GET "/swarmr/v1/oidc" => OidcInfo;
+        set(): POST "/swarmr/v1/oidc" => ();
+        remove(): DELETE "/swarmr/v1/oidc" => ();
     }
     tokens {
         list(): GET "/swarmr/v1/tokens" => Vec<Token>;

@@ -14,7 +14,7 @@ use crate::request::caller::Caller;
 use crate::request::traces::Tracer;
 use crate::request::{RequestContext, access, audit_queue, denials};
 use crate::status::alerts;
-use crate::{backups, certificates, drills, one_off, operations, webhooks};
+use crate::{backups, certificates, drills, oidc, one_off, operations, webhooks};
 
 /// Starts the event hub, alert evaluation, webhook delivery, the certificate issuer, the leader's
 /// part in backups and restores, and the queues of the audit log on `tasks`, until `shutdown`. Call it once per
@@ -50,6 +50,7 @@ pub fn start(
     tasks.spawn_critical(certificates::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(backups::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(drills::follow(control.clone(), shutdown.clone()));
+    tasks.spawn_critical(oidc::follow(control.clone(), shutdown.clone()));
     let one_offs = one_off::OneOffLeases::default();
     tasks.spawn_critical(one_off::follow(
         control.clone(),

@@ -152,10 +152,11 @@ impl InProcessClient {
         self.context.caller.name()
     }
 
-    /// Returns the name of a user who signed in with a password.
+    /// Returns the name of a user who signed in with a password, or through the provider.
     pub fn user_name(&self) -> Option<&str> {
         match &self.context.caller {
             Caller::User { user, .. } => Some(&user.name),
+            Caller::Oidc { session, .. } => Some(&session.name),
             _ => None,
         }
     }

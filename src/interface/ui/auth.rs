@@ -11,8 +11,9 @@ use swarmr_control::request::caller::Invitation;
 use swarmr_http_server::{InProcessClient, UiRequest, is_of_another_page};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Nanos, Timestamp};
+use tokio::sync::Semaphore;
 
-use crate::sign_in::Attempts;
+use crate::sign_in::{Attempts, oidc};
 
 /// Validity period of an unused sign-in link.
 pub(crate) const LINK_LIFETIME: Nanos = Nanos::from_secs(600);
@@ -32,6 +33,8 @@ pub(crate) struct Authenticator {
     /// The key from which the CSRF tokens of links and certificates are derived.
     secret: u128,
     pub(crate) attempts: Attempts,
+    /// Limits the sign-ins that wait for the OpenID Connect provider.
+    pub(crate) waiting: Semaphore,
 }
 
 /// Grants, keyed by the hash of the link code or session secret.
@@ -70,6 +73,7 @@ impl Authenticator {
             sessions: Mutex::default(),
             secret: rand::random(),
             attempts: Attempts::default(),
+            waiting: Semaphore::new(oidc::WAITING_MAX),
         }
     }
 

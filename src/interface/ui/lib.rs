@@ -103,6 +103,12 @@ impl UiHandler for WebUi {
             (_, []) => return layout::home(),
             ("GET", ["page", "login"]) => return login::confirm(authenticator, &ui_request),
             ("POST", ["page", "login"]) => return login::sign_in(authenticator, &ui_request).await,
+            ("GET", ["page", "login", "oidc"]) => {
+                return sign_in::oidc::start(authenticator, &ui_request).await;
+            }
+            ("GET", ["page", "login", "callback"]) => {
+                return sign_in::oidc::finish(authenticator, &ui_request).await;
+            }
             (_, ["page", parts @ ..]) => parts,
             _ => return login::unauthenticated(&ui_request, StatusCode::NOT_FOUND),
         };

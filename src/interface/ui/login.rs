@@ -65,7 +65,7 @@ pub(crate) async fn sign_out(
 
 /// Returns the page for a user without a valid session.
 pub(crate) fn unauthenticated(ui_request: &UiRequest, status: StatusCode) -> Response<Body> {
-    if ui_request.has_users() {
+    if ui_request.accepts_passwords() || ui_request.has_oidc() {
         return password::form(ui_request, status, None);
     }
     let body = html! {

@@ -73,6 +73,7 @@ fn is_internal(op: &Op) -> bool {
     match op {
         Op::Conditional { op, .. } => is_internal(op),
         Op::ChangeCertificates(change) => change.requested_host().is_none(),
+        Op::ChangeOidc(change) => change.is_internal(),
         Op::ChangeProtection(change) => change.is_internal(),
         Op::ChangeOperation(change) => matches!(**change, OperationChange::Advance { .. }),
         Op::AdvanceRelease(_)
@@ -260,6 +261,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::SetClockOffset(_)
         | Op::ChangeCertificates(_)
         | Op::FailRollout { .. }
+        | Op::ChangeOidc(_)
         | Op::CreateUser { .. }
         | Op::UpdateUser { .. }
         | Op::RemoveUser { .. }

@@ -42,6 +42,7 @@ pub mod network;
 pub mod network_policy;
 pub mod node;
 pub mod nullable;
+pub mod oidc;
 pub mod operation;
 pub mod parse;
 pub mod policy;

@@ -36,6 +36,7 @@ use swarmr_spec::{
 use self::objects::alert::AlertKey;
 use self::objects::drill::Drill;
 use self::objects::history::History;
+use self::objects::oidc::{OidcProvider, OidcSession};
 use self::objects::protection::{Destination, VolumeProtection};
 use self::objects::release::StackHistory;
 use self::objects::release_progress::StagedCommit;
@@ -142,6 +143,9 @@ pub struct State {
     users: Table<String, User>,
     /// Keyed by ID.
     sessions: Table<String, Session>,
+    oidc_provider: Option<Arc<OidcProvider>>,
+    /// Keyed by ID.
+    oidc_sessions: Table<String, OidcSession>,
     /// Keyed by name. `default` is here only once it has been written.
     namespaces: Table<String, Namespace>,
     /// The namespaces that [`State::restricted_to`] left out. Names still belong to them.

@@ -92,6 +92,18 @@ async fn each_role_has_its_intended_permissions() {
         ),
         (
             "GET",
+            "/swarmr/v1/oidc".to_owned(),
+            no_body.clone(),
+            [403, 403, 404],
+        ),
+        (
+            "DELETE",
+            "/swarmr/v1/oidc".to_owned(),
+            no_body.clone(),
+            [403, 403, 404],
+        ),
+        (
+            "GET",
             "/swarmr/v1/users".to_owned(),
             no_body.clone(),
             [403, 403, OK],

@@ -12,7 +12,7 @@ use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, se
 use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, run, text};
 
 /// The paths under which no role in a namespace permits anything.
-const CLUSTER_WIDE: [&str; 19] = [
+const CLUSTER_WIDE: [&str; 20] = [
     "/swarmr/v1/stacks/a/import/",
     "/swarm/",
     "/metrics/",
@@ -24,6 +24,7 @@ const CLUSTER_WIDE: [&str; 19] = [
     "/swarmr/v1/images/",
     "/swarmr/v1/network/",
     "/swarmr/v1/nodes/",
+    "/swarmr/v1/oidc/",
     "/swarmr/v1/registries/",
     "/swarmr/v1/restore/",
     "/swarmr/v1/restore-backup/",

@@ -122,6 +122,9 @@ pub enum Route {
     UserCreate,
     UserUpdate(String),
     UserRemove(String),
+    OidcInspect,
+    OidcSet,
+    OidcRemove,
 
     /// A namespace, a selector service or a network policy.
     Object(ObjectKind, ObjectAction),
@@ -233,6 +236,8 @@ impl Route {
                 | Self::UserCreate
                 | Self::UserUpdate(_)
                 | Self::UserRemove(_)
+                | Self::OidcSet
+                | Self::OidcRemove
                 | Self::HttpRouteRenew(_)
                 | Self::TokenCreate
                 | Self::TokenRemove(_)
@@ -290,6 +295,7 @@ impl Route {
                 | Self::SecretInspect(_)
                 | Self::ClientList
                 | Self::UserList
+                | Self::OidcInspect
                 | Self::HttpRouteList
                 | Self::HttpRouteCa
                 | Self::TokenList

@@ -25,6 +25,7 @@ use crate::load::LoadReport;
 use crate::namespace::Namespace;
 use crate::network::Pruned;
 use crate::network_policy::NetworkPolicy;
+use crate::oidc::{OidcInfo, OidcSet};
 use crate::one_off::OneOffCommand;
 use crate::page::{PageLinks, PageOpen};
 use crate::planning::{DrainPlan, DryRun, Explanation};
@@ -199,6 +200,12 @@ fn credentials() -> Vec<Endpoint> {
             || summary("Changes a user's role, namespaces or password.").accepts::<UserUpdate>()),
         delete("/swarmr/v1/users/{}", Admin).to(|it| Route::UserRemove(it.name()),
             || summary("Removes a user and ends the user's sessions.").status(StatusCode::NO_CONTENT)),
+        get("/swarmr/v1/oidc", Admin).to(|_| Route::OidcInspect,
+            || summary("Returns the OpenID Connect provider, and who is signed in through it.").returns::<OidcInfo>()),
+        post("/swarmr/v1/oidc", Admin).to(|_| Route::OidcSet,
+            || summary("Sets the OpenID Connect provider, and the roles of its groups.").accepts::<OidcSet>()),
+        delete("/swarmr/v1/oidc", Admin).to(|_| Route::OidcRemove,
+            || summary("Removes the OpenID Connect provider, and ends its sessions.").status(StatusCode::NO_CONTENT)),
     ]
 }
 

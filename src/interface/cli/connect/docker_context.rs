@@ -1,4 +1,4 @@
-//! The contexts of Docker's client that `init` and `join` create. `uninstall` removes this host's.
+//! The contexts of Docker's client that `init`, `join` and `login` create. `uninstall` removes this host's.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -6,7 +6,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use swarmr_client::SshAddress;
+use swarmr_client::{Identity, SshAddress};
+use swarmr_os::file::write_atomically;
 use swarmr_spec::shell::quote;
 
 use super::context::Context;
@@ -20,6 +21,7 @@ const NAME: &str = "swarmr";
 /// Distinguishes our context from one of the same name that a user created.
 const DESCRIPTION: &str = "swarmr on this host";
 const SSH_DESCRIPTION: &str = "swarmr over SSH";
+const LOGIN_DESCRIPTION: &str = "swarmr with single sign-on";
 
 /// Creates the context for `socket`, and explains how to use it unless `is_quiet`. A failure is only a
 /// warning, because the node is in its cluster by now.
@@ -61,28 +63,67 @@ pub(crate) fn create_over_ssh(context: &Context, manager: &SshAddress, is_quiet:
     if is_quiet {
         return;
     }
+    if is_usable {
+        explain_selection(context, &name);
+    } else {
+        let host = quote(&manager.to_string());
+        context.say(&safe_format!(
+            "\nTo use this cluster from here:\n\n    export SWARMR_HOST={}",
+            host
+        ));
+    }
+}
+
+/// Stores the certificate from `swarmr login`, in place of an earlier one. Returns the context's name.
+pub(crate) fn store_login(
+    ui_host: &str,
+    address: &str,
+    identity: &Identity,
+) -> Result<String, Failure> {
+    let name = format!("oidc-{}", ui_host.replace(':', "-"));
+    let metadata = metadata(&name, LOGIN_DESCRIPTION, &format!("tcp://{address}"));
+    let stores = stores();
+    if stores.is_empty() {
+        return Err(
+            Failure::error("cannot store the certificate").next("Set HOME or DOCKER_CONFIG.")
+        );
+    }
+    for store in stores {
+        let stored = store
+            .0
+            .as_owner(|| store.store_login(&name, &metadata, identity));
+        stored.map_err(|error| {
+            let directory = store.0.path.display();
+            Failure::error(format!(
+                "cannot create the Docker context \"{name}\" in {directory}: {error}"
+            ))
+        })?;
+    }
+    Ok(name)
+}
+
+/// Says how to use the new context of a cluster on other hosts.
+pub(crate) fn explain_selection(context: &Context, name: &str) {
     let is_chosen = ["SWARMR_HOST", "SWARMR_CONTEXT", "SWARMR_SOCKET"]
         .into_iter()
         .any(|name| variable(name).is_some());
-    context.say(&if is_usable && !is_chosen && only_cluster().as_ref() == Some(&name) {
+    context.say(&if !is_chosen && only_cluster().as_deref() == Some(name) {
         safe_format!(
             "\nswarmr now uses this cluster. Run \"swarmr deploy\" in a directory with a Compose file.\n\
              The docker command, from version 24 on, can use it too: docker --context {}",
             name
         )
-    } else if is_usable {
+    } else {
         safe_format!(
             "\nTo use this cluster from here, select its context:\n\n    export SWARMR_CONTEXT={}\n\n\
              The docker command, from version 24 on, can use it too: docker --context {}",
             name,
             name
         )
-    } else {
-        safe_format!("\nTo use this cluster from here:\n\n    export SWARMR_HOST={}", quote(&manager.to_string()))
     });
 }
 
-/// Returns the context that [`create_over_ssh`] made, unless there are several or this host is a node.
+/// Returns the context that [`create_over_ssh`] or [`store_login`] made, unless there are several or this host is a node.
 pub(crate) fn only_cluster() -> Option<String> {
     let is_absent = |path: &str| Path::new(path).try_exists().is_ok_and(|exists| !exists);
     if !is_absent(DEFAULT_SOCKET) || !is_absent(DEFAULT_STATE_DIR) {
@@ -91,7 +132,10 @@ pub(crate) fn only_cluster() -> Option<String> {
     let directories = fs::read_dir(docker_config_dir().join("contexts/meta")).ok()?;
     let all =
         directories.filter_map(|entry| read_json(&entry.ok()?.path().join("meta.json")).ok()?);
-    let mut ours = all.filter(|found| found["Metadata"]["Description"] == SSH_DESCRIPTION);
+    let mut ours = all.filter(|found| {
+        let description = &found["Metadata"]["Description"];
+        description == SSH_DESCRIPTION || description == LOGIN_DESCRIPTION
+    });
     let first = ours.next().filter(|_| ours.next().is_none())?;
     first["Name"].as_str().map(str::to_owned)
 }
@@ -172,6 +216,30 @@ impl Store {
             .mode(0o700)
             .create(&directory)?;
         fs::write(file, metadata(name, description, host).to_string())
+    }
+
+    fn store_login(&self, name: &str, metadata: &Value, identity: &Identity) -> io::Result<()> {
+        let directory = self.metadata_directory(name);
+        let file = directory.join("meta.json");
+        if read_json(&file)?.is_some_and(|it| it["Metadata"]["Description"] != LOGIN_DESCRIPTION) {
+            return Err(io::Error::other("another context of that name exists"));
+        }
+        let tls = self
+            .0
+            .path
+            .join("contexts/tls")
+            .join(context_id(name))
+            .join("docker");
+        for directory in [&directory, &tls] {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(directory)?;
+        }
+        write_atomically(&tls.join("ca.pem"), 0o600, &identity.ca)?;
+        write_atomically(&tls.join("cert.pem"), 0o600, &identity.certificate)?;
+        write_atomically(&tls.join("key.pem"), 0o600, &identity.key)?;
+        write_atomically(&file, 0o600, metadata.to_string().as_bytes())
     }
 
     /// Returns false if there is no context of ours.

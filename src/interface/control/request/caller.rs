@@ -9,6 +9,7 @@ use swarmr_access::{Denied, Policy};
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ClientId, Nanos};
+use swarmr_state::objects::oidc::OidcSession;
 use swarmr_state::objects::user::User;
 use swarmr_state::{Client, Record};
 
@@ -38,6 +39,11 @@ pub enum Caller {
         user: Arc<User>,
         from: IpAddr,
     },
+    /// A web UI user who signed in through the OpenID Connect provider.
+    Oidc {
+        session: Arc<OidcSession>,
+        from: IpAddr,
+    },
     /// A service account, for one request that RBAC has allowed.
     Account {
         /// The name in the audit log. It ends with the account's user name.
@@ -58,6 +64,7 @@ impl Caller {
             Self::Remote { client, .. } => client.role,
             Self::Guest { invitation, .. } => invitation.role,
             Self::User { user, .. } => user.role,
+            Self::Oidc { session, .. } => session.role,
             Self::Account { role, .. } => *role,
         };
         // Admins skip every check, so this must hold whatever is stored.
@@ -74,6 +81,7 @@ impl Caller {
             Self::Remote { client, .. } => &client.namespaces,
             Self::Guest { invitation, .. } => &invitation.namespaces,
             Self::User { user, .. } => &user.namespaces,
+            Self::Oidc { session, .. } => &session.namespaces,
             Self::Account { namespaces, .. } => namespaces,
         };
         (!namespaces.is_cluster_wide()).then_some(namespaces)
@@ -112,6 +120,7 @@ impl Caller {
             Self::Remote { client, .. } => client.name.clone(),
             Self::Guest { invitation, .. } => invitation.by.clone(),
             Self::User { user, .. } => format!("user:{}", user.name),
+            Self::Oidc { session, .. } => session.audit_name(),
             Self::Account { name, .. } => name.to_string(),
         }
     }
@@ -165,6 +174,7 @@ impl Caller {
             Self::Remote { from, .. }
             | Self::Guest { from, .. }
             | Self::User { from, .. }
+            | Self::Oidc { from, .. }
             | Self::Account { from, .. } => Some(*from),
         }
     }
@@ -172,9 +182,11 @@ impl Caller {
     /// Returns the client whose certificate authorizes the request, if there is one.
     pub fn client(&self) -> Option<ClientId> {
         match self {
-            Self::Socket { .. } | Self::Task { .. } | Self::User { .. } | Self::Account { .. } => {
-                None
-            }
+            Self::Socket { .. }
+            | Self::Task { .. }
+            | Self::User { .. }
+            | Self::Oidc { .. }
+            | Self::Account { .. } => None,
             Self::Remote { client, .. } => Some(client.id),
             Self::Guest { invitation, .. } => invitation.client,
         }
@@ -205,6 +217,7 @@ impl Caller {
             }
             Self::Guest { .. } => format!("you are signed in as {role}: {denied}"),
             Self::User { user, .. } => format!("user {} has the role {role}: {denied}", user.name),
+            Self::Oidc { session, .. } => format!("{} has the role {role}: {denied}", session.name),
             Self::Account { name, .. } => format!("{name} acts as {role}: {denied}"),
         })
     }

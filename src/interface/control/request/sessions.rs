@@ -1,11 +1,13 @@
 //! Starts and ends the sessions of named users. No role permits these operations: the caller's
-//! authority is the password or the session's secret, which the front end has verified.
+//! authority is the password, the provider's answer or the session's secret, which has been verified.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use swarmr_spec::Nanos;
 use swarmr_state::Op;
+use swarmr_state::command::OidcChange;
+use swarmr_state::objects::oidc::OidcSession;
 use swarmr_state::objects::user::{Session, User};
 
 use super::caller::Caller;
@@ -39,6 +41,16 @@ impl RequestContext {
     ) -> Result<(), WriteError> {
         let op = Op::RemoveSession { id };
         self.commit_as(Caller::User { user, from }, op).await
+    }
+
+    /// Starts or ends the session of a person who signs in through the provider.
+    pub async fn change_oidc_session(
+        &self,
+        (session, from): (Arc<OidcSession>, IpAddr),
+        change: OidcChange,
+    ) -> Result<(), WriteError> {
+        self.commit_as(Caller::Oidc { session, from }, change.into())
+            .await
     }
 
     async fn commit_as(&self, caller: Caller, op: Op) -> Result<(), WriteError> {

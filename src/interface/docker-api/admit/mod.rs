@@ -8,6 +8,7 @@ mod cluster;
 mod destination;
 mod file;
 mod network;
+mod oidc;
 mod registry;
 mod service;
 mod user;
@@ -26,6 +27,7 @@ pub(crate) use destination::{
 };
 pub(crate) use file::{config, config_update, secret, secret_update};
 pub(crate) use network::{local_network, network};
+pub(crate) use oidc::{oidc, without_client_secret};
 pub(crate) use registry::{registry, registry_name};
 pub(crate) use service::{AdmittedService, decode_service, service, with_name};
 pub(crate) use user::{user, user_update, without_password};

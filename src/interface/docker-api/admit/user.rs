@@ -37,11 +37,15 @@ pub(crate) fn user_update(body: &[u8]) -> Result<UserUpdate, ApiError> {
 /// Returns a body in which only the presence of a password remains. It is empty if the body is
 /// malformed.
 pub(crate) fn without_password(body: &[u8]) -> Vec<u8> {
+    without_value(body, PASSWORD)
+}
+
+pub(super) fn without_value(body: &[u8], field: &str) -> Vec<u8> {
     let Ok(mut value) = parse(body) else {
         return Vec::new();
     };
-    if let Some(password) = value.get_mut(PASSWORD) {
-        *password = Value::Bool(true);
+    if let Some(secret) = value.get_mut(field) {
+        *secret = Value::Bool(true);
     }
     value.to_string().into_bytes()
 }

@@ -1,11 +1,10 @@
 //! Remote clients: issues and revokes their certificates.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
 use hyper::StatusCode;
 use swarmr_api_types::client::{ClientCreate, ClientCreated, render};
 use swarmr_api_types::route::filters;
 use swarmr_api_types::{host_of, join_host_port};
+use swarmr_control::clients::{all_addresses, system_time};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
@@ -13,8 +12,8 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_net::identity::Ca;
 use swarmr_protocol::status::{LocalNodeState, Unavailable};
 use swarmr_spec::remote::validate_client_name;
-use swarmr_spec::{ClientId, Nanos, Timestamp};
-use swarmr_state::{Cluster, Op, State};
+use swarmr_spec::{ClientId, Nanos};
+use swarmr_state::{Cluster, Op};
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -113,20 +112,4 @@ pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
     };
     let host = remote.names.first().cloned().unwrap_or(local_host);
     Some(join_host_port(&host, remote.port))
-}
-
-fn all_addresses(state: &State, cluster: &Cluster) -> Vec<String> {
-    let Some(remote) = cluster.spec.remote_api() else {
-        return Vec::new();
-    };
-    let names = remote.names.iter().filter(|name| !name.contains('*'));
-    let managers = state.managers().map(|node| host_of(&node.addr));
-    let hosts = names.map(String::as_str).chain(managers);
-    hosts
-        .map(|host| join_host_port(host, remote.port))
-        .collect()
-}
-
-fn system_time(at: Timestamp) -> SystemTime {
-    UNIX_EPOCH + Duration::from_nanos(at.0.unsigned_abs())
 }

@@ -19,6 +19,7 @@ pub(crate) mod metrics;
 pub(crate) mod networks;
 pub(crate) mod nodes;
 pub(crate) mod objects;
+pub(crate) mod oidc;
 pub(crate) mod operations;
 pub(crate) mod registries;
 pub(crate) mod releases;

@@ -20,7 +20,7 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
-    images, imports, info, loads, maintenance, metrics, networks, nodes, objects, operations,
+    images, imports, info, loads, maintenance, metrics, networks, nodes, objects, oidc, operations,
     registries, releases, routes, swarm, tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
@@ -229,6 +229,9 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ClientList => clients::list(api, req).await,
         Route::ClientCreate => clients::create(api, req).await,
         Route::ClientRemove(name) => clients::remove(api, &name).await,
+        Route::OidcInspect => oidc::inspect(api).await,
+        Route::OidcSet => oidc::set(api, req).await,
+        Route::OidcRemove => oidc::remove(api).await,
         Route::UserList => users::list(api).await,
         Route::UserCreate => users::create(api, req).await,
         Route::UserUpdate(name) => users::update(api, req, &name).await,

@@ -60,6 +60,7 @@ pub(crate) async fn once(
             // The audit log stores the request's digest, from which a password could be guessed
             // far faster than from its Argon2 hash.
             Route::UserCreate | Route::UserUpdate(_) => admit::without_password(&req.body).into(),
+            Route::OidcSet => admit::without_client_secret(&req.body).into(),
             Route::DestinationCreate | Route::DestinationUpdate(_) => {
                 admit::without_credentials(&req.body).into()
             }

@@ -87,6 +87,7 @@ pub(crate) fn repeat(
         | Route::TokenRemove(_)
         | Route::RegistryRemove(_)
         | Route::UserRemove(_)
+        | Route::OidcRemove
         | Route::VolumeRemove(_)
         | Route::WebhookRemove(_) => reply::empty(StatusCode::NO_CONTENT),
         _ => reply::empty(StatusCode::OK),

@@ -1,6 +1,7 @@
 //! A browser's request, and the identity of its user. The web UI answers it as a [`UiHandler`], and
 //! calls the API through an [`InProcessClient`].
 
+mod oidc;
 mod sender;
 mod session;
 

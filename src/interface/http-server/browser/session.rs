@@ -1,5 +1,7 @@
-//! The sessions of named users. They are in the replicated state, so every manager accepts them.
+//! The sessions of named users, from a password or from the OpenID Connect provider. They are in the
+//! replicated state, so every manager accepts them.
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
@@ -12,7 +14,7 @@ use swarmr_control::daemon::Control;
 use swarmr_control::request::caller::Caller;
 use swarmr_control::request::{RequestContext, WriteError};
 use swarmr_spec::Nanos;
-use swarmr_state::objects::user::User;
+use swarmr_state::command::{OidcChange, SessionEnd};
 
 use super::UiRequest;
 use super::sender::{ForeignRequest, check_sign_in};
@@ -35,11 +37,13 @@ pub enum SignInError {
 #[derive(Debug, Clone)]
 pub(super) struct SessionWatch {
     control: Arc<dyn Control>,
-    granted: Arc<OnceLock<(String, Arc<User>)>>,
+    granted: Arc<OnceLock<(String, IpAddr, Caller)>>,
 }
 
+/// Returns whether anyone can sign in without a link.
 pub fn has_users(api: &RequestContext) -> bool {
-    api.control.local_state().users().next().is_some()
+    let state = api.control.local_state();
+    state.users().next().is_some() || state.oidc_provider().is_some()
 }
 
 impl SessionWatch {
@@ -51,19 +55,24 @@ impl SessionWatch {
     }
 
     /// Returns the user of a session that has not expired.
-    fn user(&self, id: &str) -> Option<Arc<User>> {
+    fn user(&self, id: &str, from: IpAddr) -> Option<Caller> {
         let state = self.control.local_state();
+        if let Some(session) = state.oidc_session(id).cloned() {
+            let is_confirmed = session.ends_at() > self.control.now();
+            return is_confirmed.then_some(Caller::Oidc { session, from });
+        }
         let now = self.control.cluster_time(&state);
         let session = state.session(id).filter(|it| it.expires_at > now)?;
-        state.user(&session.user).cloned()
+        let user = state.user(&session.user)?.clone();
+        Some(Caller::User { user, from })
     }
 
     fn is_revoked(&self) -> bool {
         let granted = self.granted.get();
-        granted.is_some_and(|(id, granted_user)| {
-            let now = self.user(id);
+        granted.is_some_and(|(id, from, granted)| {
+            let now = self.user(id, *from);
             now.is_none_or(|now| {
-                now.role != granted_user.role || now.namespaces != granted_user.namespaces
+                now.role() != granted.role() || now.namespaces() != granted.namespaces()
             })
         })
     }
@@ -91,9 +100,10 @@ impl SessionWatch {
 }
 
 impl UiRequest {
-    /// Returns whether the cluster has named users.
-    pub fn has_users(&self) -> bool {
-        has_users(&self.api)
+    /// Returns whether anyone can sign in with a password.
+    pub fn accepts_passwords(&self) -> bool {
+        let state = self.api.control.local_state();
+        state.users().next().is_some() && !state.requires_oidc()
     }
 
     /// Returns the name of the cookie for a named user's session. It is the same on all managers,
@@ -106,11 +116,11 @@ impl UiRequest {
 
     /// Returns API access for the user of a session, with the user's current role.
     pub fn as_user(&self, session: &str) -> Option<InProcessClient> {
-        let user = self.session.user(session)?;
         let from = self.came.from;
+        let user = self.session.user(session, from)?;
         let granted = &self.session.granted;
-        granted.get_or_init(|| (session.to_owned(), user.clone()));
-        Some(self.client_for(Caller::User { user, from }))
+        granted.get_or_init(|| (session.to_owned(), from, user.clone()));
+        Some(self.client_for(user))
     }
 
     /// Returns whether the session has ended, or its user's roles have changed, since the first call
@@ -169,9 +179,14 @@ impl UiRequest {
 
     /// Ends a session on all managers.
     pub async fn end_session(&self, id: String) -> Result<(), WriteError> {
-        match self.session.user(&id) {
-            Some(user) => self.api.end_session((user, self.came.from), id).await,
-            None => Ok(()),
+        match self.session.user(&id, self.came.from) {
+            Some(Caller::User { user, from }) => self.api.end_session((user, from), id).await,
+            Some(Caller::Oidc { session, from }) => {
+                let cause = SessionEnd::SignedOut;
+                let change = OidcChange::End { id, cause };
+                self.api.change_oidc_session((session, from), change).await
+            }
+            _ => Ok(()),
         }
     }
 }

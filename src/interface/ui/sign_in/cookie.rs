@@ -7,11 +7,32 @@ use swarmr_http_server::{Body, PAGE, UiRequest};
 use swarmr_spec::Nanos;
 
 pub(crate) fn set(
-    mut response: Response<Body>,
+    response: Response<Body>,
     ui_request: &UiRequest,
     name: &str,
     secret: &str,
     lifetime: Nanos,
+) -> Response<Body> {
+    append(response, ui_request, (name, secret), lifetime, "Strict")
+}
+
+/// Sets a cookie that the browser also sends when another site redirects it here.
+pub(super) fn set_for_return(
+    response: Response<Body>,
+    ui_request: &UiRequest,
+    name: &str,
+    secret: &str,
+    lifetime: Nanos,
+) -> Response<Body> {
+    append(response, ui_request, (name, secret), lifetime, "Lax")
+}
+
+fn append(
+    mut response: Response<Body>,
+    ui_request: &UiRequest,
+    (name, secret): (&str, &str),
+    lifetime: Nanos,
+    same_site: &str,
 ) -> Response<Body> {
     let seconds = lifetime.to_std().as_secs();
     let secure = if ui_request.came.is_secure {
@@ -20,7 +41,7 @@ pub(crate) fn set(
         ""
     };
     let cookie = format!(
-        "{name}={secret}; Path={PAGE}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"
+        "{name}={secret}; Path={PAGE}; Max-Age={seconds}; HttpOnly; SameSite={same_site}{secure}"
     );
     if let Ok(cookie) = HeaderValue::from_str(&cookie) {
         response.headers_mut().append(SET_COOKIE, cookie);

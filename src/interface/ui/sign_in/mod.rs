@@ -1,7 +1,8 @@
-//! Sign-in with a name and a password.
+//! Sign-in with a name and a password. `oidc` has that through a provider.
 
 mod attempts;
 pub(crate) mod cookie;
+pub(crate) mod oidc;
 
 use std::time::{Duration, Instant};
 
@@ -28,19 +29,22 @@ pub(crate) fn form(
     let name = error.and(ui_request.form.get("name")).unwrap_or_default();
     let body = html! {
         @if let Some(error) = error { p.refusal role="alert" { (error) } }
-        form.fields method="post" action=(path(&["login"])) {
-            input type="hidden" name="next" value=(destination(ui_request));
-            div.field {
-                label for="name" { "Name" }
-                input #name name="name" value=(name) autocomplete="username" autocapitalize="none"
-                    spellcheck="false" required autofocus[name.is_empty()];
+        @if ui_request.has_oidc() { (oidc::link(ui_request)) }
+        @if ui_request.accepts_passwords() {
+            form.fields method="post" action=(path(&["login"])) {
+                input type="hidden" name="next" value=(destination(ui_request));
+                div.field {
+                    label for="name" { "Name" }
+                    input #name name="name" value=(name) autocomplete="username" autocapitalize="none"
+                        spellcheck="false" required autofocus[name.is_empty()];
+                }
+                div.field {
+                    label for="password" { "Password" }
+                    input #password type="password" name="password" autocomplete="current-password"
+                        required autofocus[!name.is_empty()];
+                }
+                button.main { "Sign in" }
             }
-            div.field {
-                label for="password" { "Password" }
-                input #password type="password" name="password" autocomplete="current-password"
-                    required autofocus[!name.is_empty()];
-            }
-            button.main { "Sign in" }
         }
         p.next { "Or run " code { "swarmr ui" } " on a manager to get a sign-in link." }
     };
@@ -55,6 +59,12 @@ pub(crate) async fn submit(
     let refuse = |status, why: &str| form(ui_request, status, Some(why));
     if let Err(why) = ui_request.check_sign_in() {
         return refuse(StatusCode::FORBIDDEN, &format!("Cannot sign in: {why}."));
+    }
+    if ui_request.requires_oidc() {
+        return refuse(
+            StatusCode::FORBIDDEN,
+            "This cluster requires single sign-on.",
+        );
     }
     let field = |name: &str| ui_request.form.get(name).unwrap_or_default();
     let name = field("name").trim();

@@ -53,9 +53,10 @@ impl State {
     }
 
     pub(super) fn remove_client(&mut self, id: ClientId) -> Applied {
-        match self.clients.remove(&id) {
-            Some(_) => Ok(Reply::Done),
-            None => Err(not_found(Kind::Client, &id)),
+        if self.clients.remove(&id).is_none() {
+            return Err(not_found(Kind::Client, &id));
         }
+        self.end_oidc_sessions(|session| session.client == Some(id));
+        Ok(Reply::Done)
     }
 }

@@ -20,6 +20,7 @@ mod namespaces;
 mod network_policies;
 mod networks;
 mod nodes;
+mod oidc;
 mod ownership;
 mod placement;
 mod plan;
@@ -308,6 +309,7 @@ impl State {
                 self.sessions.remove(&id);
                 Ok(Reply::Done)
             }
+            Op::ChangeOidc(change) => self.change_oidc(index, at, *change),
             Op::WriteNamespace { version, spec } => self.write_namespace(index, at, version, *spec),
             Op::RemoveNamespace { name } => self.remove_namespace(index, at, &name),
             Op::WriteSelectorService { version, spec } => {

@@ -92,6 +92,9 @@ impl State {
             .chain(users_with_role)
             .filter(|it| it.2.0.contains_key(name));
         users.extend(granted.map(|(kind, name, _)| format!("{kind} {name}")));
+        let groups = self.oidc_provider.iter().flat_map(|it| &it.spec.groups);
+        let groups = groups.filter(|it| it.namespace.as_deref() == Some(name));
+        users.extend(groups.map(|it| format!("oidc group {}", it.group)));
         if !users.is_empty() {
             return Err(Rejected::InUse {
                 kind: Kind::Namespace,

@@ -72,6 +72,7 @@ impl State {
         self.activate_routes(index, at);
         // Sign-outs and password changes may be among the lost entries.
         self.sessions.clear();
+        self.end_oidc_sessions(|_| true);
         self.set_member(index, at, own_id, Some(raft_id))
     }
 
@@ -94,6 +95,7 @@ impl State {
         self.abort_operations(index, at);
         self.await_volume_reports(None);
         self.sessions.clear();
+        self.end_oidc_sessions(|_| true);
         self.touched.mark_all_assignments(index);
         Ok(Reply::Done)
     }

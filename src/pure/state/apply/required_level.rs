@@ -160,6 +160,7 @@ impl Op {
             Self::CreateWebhook { want, .. } if is_mail_url(&want.url) => {
                 Feature::MailWebhooks.level()
             }
+            Self::ChangeOidc(_) => Feature::Oidc.level(),
             Self::NoteAccesses(_) => Feature::AccessRecords.level(),
             Self::CreateService { .. } | Self::UpdateService { .. } => {
                 let written = self.written_service();

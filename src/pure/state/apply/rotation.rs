@@ -136,6 +136,7 @@ impl State {
         }
         self.certificates.mark_compromised(at);
         self.sessions.clear();
+        self.end_oidc_sessions(|_| true);
     }
 
     /// Revokes a removed node for as long as its certificate may be valid. A manager could have

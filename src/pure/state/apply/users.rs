@@ -88,6 +88,12 @@ impl State {
         // The password may have changed while the old one was being verified.
         let current = user.meta.version;
         check_version(Kind::User, &user.name, current..=current, user_version)?;
+        if self.requires_oidc() {
+            return Err(Rejected::Invalid {
+                field: "sign-in".to_owned(),
+                problem: "the cluster requires single sign-on".to_owned(),
+            });
+        }
         self.end_sessions(|it| it.expires_at <= at || it.id == session.id);
         let others = self.sessions.values().filter(|it| it.user == session.user);
         let mut others: Vec<Arc<Session>> = others.cloned().collect();

@@ -6,7 +6,9 @@ use std::borrow::Cow;
 use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId, TaskId};
 
 use crate::State;
-use crate::command::{DocumentChange, Op, ReleaseStep, ServiceAction, ServiceChange};
+use crate::command::{
+    DocumentChange, OidcChange, Op, ReleaseStep, ServiceAction, ServiceChange, SessionEnd,
+};
 
 use crate::objects::protection::ProtectionChange;
 use crate::objects::release::{ReleaseChange, ReleaseOrigin};
@@ -44,6 +46,26 @@ impl Subject {
                 .map(|it| it.uid.clone())
                 .unwrap_or_default(),
             name: change.key.path(),
+        }
+    }
+
+    fn of_oidc(change: &OidcChange, state: &State) -> Self {
+        let of_session = |action: &'static str, id: &str| match state.oidc_session(id) {
+            Some(session) => Self::new(action, &session.subject, &*session.name),
+            None => Self::new(action, &"", ""),
+        };
+        match change {
+            OidcChange::Set { spec, .. } => Self::new("oidc set", &"", &*spec.issuer),
+            OidcChange::Remove => Self::new("oidc rm", &"", ""),
+            OidcChange::SignIn { session, .. } => {
+                Self::new("sign-in", &session.subject, &*session.name)
+            }
+            OidcChange::Refresh { id, .. } => of_session("session renew", id),
+            OidcChange::End { id, cause } => match cause {
+                SessionEnd::SignedOut => of_session("sign-out", id),
+                SessionEnd::Revoked => of_session("session revoke", id),
+                SessionEnd::Expired => of_session("session expire", id),
+            },
         }
     }
 
@@ -250,6 +272,7 @@ impl State {
             Op::CreateUser { name, .. } => Subject::new("user create", &"", &**name),
             Op::UpdateUser { name, .. } => Subject::new("user update", &"", &**name),
             Op::RemoveUser { name } => Subject::new("user rm", &"", &**name),
+            Op::ChangeOidc(change) => Subject::of_oidc(change, self),
             Op::CreateSession { session, .. } => Subject::new("sign-in", &"", &*session.user),
             Op::RemoveSession { id } => {
                 let user = self.session(id).map_or("", |session| &*session.user);

@@ -6,6 +6,7 @@
 mod build;
 mod change;
 mod documents;
+mod oidc;
 pub mod origin;
 mod release;
 mod upgrade;
@@ -51,6 +52,7 @@ use crate::objects::webhook::{Delivered, WebhookSpec};
 pub use build::BuildStage;
 pub use change::{Change, NewTask};
 pub use documents::{DocumentChange, DocumentWrite};
+pub use oidc::{OidcChange, SessionEnd};
 pub use release::{ReleaseCommit, ReleaseStep, ReleaseVerdict};
 pub use upgrade::UpgradeStage;
 
@@ -372,6 +374,7 @@ pub enum Op {
     RemoveSession {
         id: String,
     },
+    ChangeOidc(Box<OidcChange>),
 
     /// Creates a namespace if `version` is `None`, and otherwise replaces its spec. `default` accepts
     /// any version until it has been written.

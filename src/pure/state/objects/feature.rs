@@ -109,6 +109,7 @@ features! {
         ImageProgress;
         /// A release records when it has ended.
         ReleaseEnds;
+        Oidc => "[Single sign-on](single-sign-on.md)";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A rollback keeps a new service that has taken a route until the earlier one serves it again.

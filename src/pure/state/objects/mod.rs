@@ -30,6 +30,7 @@ pub mod namespace;
 pub mod network;
 pub mod network_policy;
 pub mod node;
+pub mod oidc;
 pub mod pod;
 pub mod protection;
 pub mod quota;

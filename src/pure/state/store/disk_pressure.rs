@@ -141,6 +141,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             // An admin may have to sign in to free space.
             | Self::CreateSession { .. }
             | Self::RemoveSession { .. }
+            | Self::ChangeOidc(_)
             | Self::RemoveConfig { .. }
             | Self::RemoveSecret { .. }
             | Self::RemoveClient { .. }

@@ -22,6 +22,7 @@ use crate::objects::namespace::Namespace;
 use crate::objects::network::Network;
 use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
+use crate::objects::oidc::{OidcProvider, OidcSession};
 use crate::objects::protection::{Destination, VolumeProtection};
 use crate::objects::registry::Registry;
 use crate::objects::release::StackHistory;
@@ -123,6 +124,10 @@ struct Stored {
     stack_snapshots: Vec<Arc<KeptSnapshots>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     maintenance: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    oidc_provider: Option<Arc<OidcProvider>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    oidc_sessions: Vec<Arc<OidcSession>>,
 }
 
 impl State {
@@ -164,6 +169,8 @@ impl State {
             challenges: self.certificates.challenges.values().cloned().collect(),
             users: self.users.values().cloned().collect(),
             sessions: self.sessions.values().cloned().collect(),
+            oidc_provider: self.oidc_provider.clone(),
+            oidc_sessions: self.oidc_sessions.values().cloned().collect(),
             namespaces: self.namespaces.values().cloned().collect(),
             selector_services: self.selector_services.values().cloned().collect(),
             network_policies: self.network_policies.values().cloned().collect(),
@@ -223,6 +230,8 @@ impl State {
             },
             users: table(stored.users, |it| it.name.clone()),
             sessions: table(stored.sessions, |it| it.id.clone()),
+            oidc_provider: stored.oidc_provider,
+            oidc_sessions: table(stored.oidc_sessions, |it| it.id.clone()),
             namespaces: table(stored.namespaces, |it| it.name().to_owned()),
             selector_services: table(stored.selector_services, |it| it.name().to_owned()),
             network_policies: table(stored.network_policies, |it| it.name().to_owned()),

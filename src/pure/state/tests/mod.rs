@@ -18,6 +18,7 @@ mod kubernetes;
 mod level;
 mod monitoring;
 mod networks;
+mod oidc;
 mod protection;
 mod recovery;
 mod registries;

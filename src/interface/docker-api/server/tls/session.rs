@@ -49,10 +49,12 @@ pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -
             &request_line,
             "this certificate is no longer valid",
         );
-        let mut error = ApiError::new(
-            StatusCode::FORBIDDEN,
-            "this certificate is no longer valid: ask an admin for a new one (swarmr client create)",
-        );
+        let remedy = match api.control.local_state().oidc_provider() {
+            Some(_) => "sign in again (swarmr login), or ask an admin for a new one",
+            None => "ask an admin for a new one",
+        };
+        let why = format!("this certificate is no longer valid: {remedy} (swarmr client create)");
+        let mut error = ApiError::new(StatusCode::FORBIDDEN, why);
         error.body.code = Some(ErrorCode::Denied);
         return Err(error);
     };
