@@ -80,6 +80,7 @@ mod twins;
 pub(crate) mod upgrade;
 mod upgrade_command;
 mod users;
+mod variables;
 mod volume_archives;
 mod volume_deletion;
 mod volume_names;

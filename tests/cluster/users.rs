@@ -32,7 +32,7 @@ pub(super) struct Browser {
 
 /// A whole response, with its head.
 #[derive(Debug)]
-pub(super) struct Page(String);
+pub(super) struct Page(pub(super) String);
 
 impl Page {
     pub(super) fn expect(self, status: u16) -> Result<Self> {
@@ -68,6 +68,21 @@ impl Browser {
             let port: String = port.chars().take_while(char::is_ascii_digit).collect();
             Ok(Self::at(([127, 0, 0, 1], port.parse()?).into(), None))
         })
+    }
+
+    /// Signs in as an operator, with a link.
+    pub(super) fn of_operator(node: &LocalNode) -> Result<Self> {
+        let request = json!({"Role": "operator", "Lifetime": 3_600_000_000_000_i64});
+        let opened = node.api().post("/swarmr/v1/page", &request)?;
+        let link = opened["Links"][0]
+            .as_str()
+            .and_then(|it| it.strip_prefix("http://"));
+        let parts = link.and_then(|it| it.split_once("/page/login?"));
+        let (address, code) = parts.with_context(|| format!("no link: {opened}"))?;
+        let mut browser = Self::at(address.parse()?, None);
+        let page = browser.send("POST", "/page/login", code)?.expect(303)?;
+        browser.headers = format!("Cookie: {}\r\n", page.between("set-cookie: ", ";")?);
+        Ok(browser)
     }
 
     pub(super) fn with_cookie_of(self, other: &Self) -> Self {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use golden::{Form, Group};
 use swarmr_spec::network_policy::NetworkPolicySpec;
-use swarmr_spec::release::{GitCommit, ReleaseFile, ReleaseSource};
+use swarmr_spec::release::{GitCommit, ReleaseFile, ReleaseInputs, ReleaseSource};
 use swarmr_spec::selector::SelectorServiceSpec;
 
 use swarmr_spec::secret::SecretPayload;
@@ -103,6 +103,7 @@ fn stack_history_formats_are_compatible_with_releases() {
         was_rolled_back: false,
         is_rotation: false,
         snapshot: None,
+        inputs: None,
         outcome: Some(ReleaseOutcome {
             status: ReleaseStatus::Failed,
             message: "service shop_web: a task has failed".to_owned(),
@@ -129,6 +130,7 @@ pub(super) fn commit() -> ReleaseStep {
         baseline: Baseline::default(),
         is_rotation: true,
         snapshot: None,
+        inputs: None,
         always_rolls_back: true,
         timeout: Some(Nanos::from_secs(60)),
     })
@@ -247,8 +249,21 @@ fn release_progress_formats_are_compatible_with_releases() {
         was_rolled_back: true,
         is_rotation: true,
         snapshot: None,
+        inputs: None,
     };
     check_sample(&mut group, "Release", &release);
+    let inputs = ReleaseInputs {
+        variables: [("TAG".to_owned(), "1".to_owned())].into(),
+        definitions: "URL=db:$TAG\n".to_owned(),
+        files: [("/app/web.env".to_owned(), Some("A=b\n".to_owned()))].into(),
+        secrets: [("compose.yaml#secrets.key".to_owned(), "a$TAG".to_owned())].into(),
+        edited: ["TAG".to_owned()].into(),
+    };
+    let with_inputs = Release {
+        inputs: Some(inputs.to_payload()),
+        ..release
+    };
+    check_sample(&mut group, "Release-inputs", &with_inputs);
     let completed = ReleasedService {
         id: WEB,
         revision: 3,

@@ -1,5 +1,6 @@
 //! Redeploying and rolling back stacks in the web UI.
 
+use serde_json::json;
 use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
 
 use super::ui_client::{UiClient, assert_shows, attribute, form, text};
@@ -122,24 +123,77 @@ async fn a_redeployment_keeps_variables_and_applies_only_its_preview() {
 }
 
 #[tokio::test]
-async fn the_variable_of_a_secret_is_asked_for_only_if_it_gets_another_use() {
+async fn the_variable_of_a_secret_is_kept_and_not_shown() {
     let file = "\
 services: {web: {image: 'web:1', secrets: [a, b]}}
 secrets: {a: {environment: A}, b: {content: '${B:?}'}}
 ";
     let (_server, client, _) = with_release().await;
-    let fields = [("file", file), ("variables", "A=a\nB=b"), ("do", "deploy")];
+    let variables = "A=plum\nB=pear";
+    let fields = [("file", file), ("variables", variables), ("do", "deploy")];
     submit(&client, DEPLOY, &fields).await.expect(303);
-    for (from, to, status, expected) in [
-        ("", "", 200, "No changes."),
-        ("image:", "environment: [A], image:", 400, "store it: A<"),
-        ("environment: A", "environment: B", 400, "store it: B<"),
-        ("${B:?}", "new-$B", 400, "store it: B<"),
+    for (from, to, expected) in [
+        ("", "", "No changes."),
+        ("image:", "environment: [A], image:", "shop_web: env A<"),
+        ("environment: A", "environment: B", "+ secret shop_a.2"),
+        ("${B:?}", "new-$B", "+ secret shop_b.2"),
     ] {
         let file = file.replace(from, to);
         let fields = [("release", "2"), ("file", &file), ("do", "plan")];
-        let page = submit(&client, DEPLOY, &fields).await.expect(status);
-        assert_shows(&text(&page), &[expected]);
+        let page = text(&submit(&client, DEPLOY, &fields).await.expect(200));
+        assert_shows(&page, &[expected]);
+        assert!(!page.contains("plum") && !page.contains("pear"), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn a_release_without_inputs_asks_for_its_variables() {
+    let (server, client, file) = with_release().await;
+    let source = json!({
+        "Files": [{"Path": "/compose.yaml", "Content": file}],
+        "Directory": "/",
+        "Variables": ["LEVEL", "PASSWORD"],
+    });
+    let record = json!({"Source": source});
+    server
+        .post("/swarmr/v1/stacks/shop/releases", &record)
+        .await
+        .expect(201);
+    let change = json!({"Variables": {"Values": {"LEVEL": "warn"}}});
+    server
+        .post("/swarmr/v1/stacks/shop/plan", &change)
+        .await
+        .expect(409);
+
+    let base = [("release", "2"), ("file", file.as_str()), ("do", "deploy")];
+    let asked = submit(&client, DEPLOY, &base).await.expect(400);
+    assert_shows(&text(&asked), &["has not kept it: LEVEL, PASSWORD<"]);
+    let values = [("value-PASSWORD", "x-y"), ("unset-LEVEL", "1")];
+    submit(&client, DEPLOY, &[&base[..], &values].concat())
+        .await
+        .expect(303);
+    assert_eq!(environment(&server), ["LEVEL=info", "PASSWORD=x-y"]);
+    server
+        .post("/swarmr/v1/stacks/shop/plan", &change)
+        .await
+        .expect(200);
+}
+
+#[tokio::test]
+async fn a_preview_refuses_what_needs_the_project() {
+    let (_server, client, _) = with_release().await;
+    for (service, expected) in [
+        ("build: .", "has no image yet"),
+        (
+            "image: 'web:1', volumes: ['./site:/site']",
+            "a relative path needs",
+        ),
+        ("image: 'web:1', env_file: .env", "/.env does not exist"),
+    ] {
+        let file = format!("services: {{site: {{{service}}}}}");
+        let fields = [("file", file.as_str()), ("do", "plan")];
+        let page = submit(&client, DEPLOY, &fields).await;
+        assert_shows(&text(&page.expect(400)), &[expected]);
     }
 }
 

@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
+use swarmr_compose::{Stack, StackFile, StackNetwork};
+use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::network_policy::NetworkPolicySpec;
-use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::release::{ReleaseInputs, ReleaseSource};
 use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::Platform;
 use swarmr_spec::{Nanos, NodeId, ServiceSpec};
 use swarmr_state::judge::gaps::Gap;
 
 use crate::NetworkCreate;
+use crate::network::{IpamConfig, NetworkIpam};
 use crate::release::StackRelease;
 use crate::stack_restore::{RestoreOptions, RestorePlan};
 
@@ -33,9 +37,12 @@ pub struct StackStatus {
     /// Whether a user has turned its maintenance page on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub maintenance: bool,
+    /// Whether the cluster's format level lets a release keep its inputs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_inputs: bool,
 }
 
-/// A deployment, a rollback or a rotation. A restore may be none of them.
+/// A deployment, a rollback, a rotation or a change of variables. A restore may be none of them.
 #[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReleaseRequest {
@@ -47,7 +54,35 @@ pub struct ReleaseRequest {
     /// What to rotate instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotation: Option<Rotation>,
+    /// The variables to change instead. It needs the operator role, also for a plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variables: Option<VariableChange>,
     pub options: ReleaseOptions,
+}
+
+/// Deploys the files and inputs of the stack's current release again, with other values of variables.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct VariableChange {
+    /// The new values by name. Null unsets a variable.
+    pub values: BTreeMap<String, Option<String>>,
+    /// What to run in place of each of the plan's `NewImages`. Nodes resolve the others themselves.
+    pub images: BTreeMap<String, ImagePin>,
+}
+
+/// Leaves out the values.
+impl fmt::Debug for VariableChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("VariableChange").finish_non_exhaustive()
+    }
+}
+
+/// An image's reference with its digest.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct ImagePin {
+    pub reference: String,
+    pub platforms: Vec<Platform>,
 }
 
 /// New content for an existing secret or config, as in the body that creates one.
@@ -88,6 +123,77 @@ pub struct DesiredStack {
     /// The value of `X-Registry-Auth` for each service that has one.
     pub registry_auth: BTreeMap<String, String>,
     pub source: ReleaseSource,
+    /// Only if the stack's status has `KeepsInputs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<ReleaseInputs>,
+}
+
+impl DesiredStack {
+    /// Returns the objects of a converted stack, without registry credentials.
+    pub fn of(stack: Stack, source: ReleaseSource) -> Self {
+        let own_networks = stack
+            .networks
+            .iter()
+            .filter(|it| !it.external && !is_nodes_own(&it.spec.name));
+        Self {
+            networks: own_networks.map(network_body).collect(),
+            secrets: stack.secrets.iter().map(file_entry).collect(),
+            configs: stack.configs.iter().map(file_entry).collect(),
+            services: stack.services,
+            disabled_services: stack.disabled_services,
+            sharing_services: Vec::new(),
+            selector_services: stack.selector_services,
+            network_policies: stack.network_policies,
+            registry_auth: BTreeMap::new(),
+            source,
+            inputs: stack.inputs,
+        }
+    }
+}
+
+fn network_body(network: &StackNetwork) -> NetworkCreate {
+    let spec = network.spec.clone();
+    let config = spec.ipam.config.into_iter().map(|config| IpamConfig {
+        subnet: config.subnet,
+        ip_range: config.ip_range,
+        gateway: config.gateway,
+        ..IpamConfig::default()
+    });
+    NetworkCreate {
+        name: spec.name,
+        check_duplicate: true,
+        driver: network.driver.clone(),
+        // Without it, a driver other than overlay would create a network on one node only.
+        scope: "swarm".to_owned(),
+        enable_ipv6: spec.enable_ipv6,
+        ipam: Some(NetworkIpam {
+            driver: spec.ipam.driver,
+            options: None,
+            config: config.collect(),
+        }),
+        internal: spec.internal,
+        attachable: spec.attachable,
+        options: spec.options,
+        labels: spec.labels,
+        ..NetworkCreate::default()
+    }
+}
+
+fn file_entry(file: &StackFile) -> Value {
+    if file.external {
+        return json!({"Name": file.name});
+    }
+    let mut body = json!({"Name": file.name, "Labels": file.labels});
+    if let Some(data) = &file.data {
+        body["Data"] = json!(data);
+    }
+    if let Some(driver) = &file.driver {
+        body["Driver"] = json!({"Name": driver, "Options": file.driver_opts});
+    }
+    if let Some(driver) = &file.template_driver {
+        body["Templating"] = json!({"Name": driver});
+    }
+    body
 }
 
 /// Leaves out the secrets and credentials.
@@ -171,6 +277,9 @@ pub struct ReleasePlan {
     /// The images that are still being pulled. Until there are none, the plan is incomplete.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pulling: Vec<String>,
+    /// The images that a change of variables brings, and that the request has not pinned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub new_images: Vec<String>,
     /// The paths at which each service's main container has a volume in place of an anonymous one.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub implicit_volumes: BTreeMap<String, BTreeSet<String>>,

@@ -6,6 +6,7 @@ use swarmr_spec::text_file;
 
 use crate::finding::Findings;
 use crate::node::Place;
+use crate::release::references;
 use crate::variables::{Expanded, Lookup};
 
 /// Maximum total size of one file's values. A value can interpolate earlier ones, so the size could
@@ -36,10 +37,7 @@ pub(crate) fn read(
             continue;
         }
         let place = place(file, number);
-        let exported = line
-            .strip_prefix("export")
-            .filter(|rest| rest.starts_with([' ', '\t']));
-        let line = exported.map_or(line, str::trim_start);
+        let line = without_export(line);
         let Some((name, value)) = line.split_once(['=', ':']) else {
             let name = without_comment(line);
             if !name
@@ -116,6 +114,68 @@ pub(crate) fn read_raw(
         let value = line.value.or_else(|| outer.get(line.name));
         found.extend(value.map(|value| (line.name.to_owned(), value.to_owned())));
     }
+}
+
+/// One variable of an env file.
+pub(crate) struct Assignment {
+    pub name: String,
+    /// Whether it is more than a name.
+    pub has_value: bool,
+    /// The variables that its value may be made of.
+    pub references: Vec<String>,
+    /// Its text, with what separates it from the next.
+    pub written: String,
+}
+
+/// Splits a file where [`read`] does, without its comment lines.
+pub(crate) fn assignments(text: &str) -> Vec<Assignment> {
+    let mut found = Vec::new();
+    let mut lines = (1..).zip(text.lines());
+    let mut pending = None;
+    while let Some((number, line)) = pending.take().or_else(|| lines.next()) {
+        let line = line.trim_start();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let mut written = format!("{line}\n");
+        let Some((name, value)) = without_export(line).split_once(['=', ':']) else {
+            let name = without_comment(without_export(line)).to_owned();
+            found.push(Assignment {
+                has_value: false,
+                references: vec![name.clone()],
+                name,
+                written,
+            });
+            continue;
+        };
+        let value = value.trim_start();
+        let quote = value.chars().next().filter(|it| ['"', '\''].contains(it));
+        let mut ahead = lines.clone();
+        if let Some(quote) = quote
+            && let Some((inside, (last, rest))) = quoted(quote, (number, value), &mut ahead)
+            && (last > number || rest.contains('='))
+        {
+            lines = ahead;
+            pending = rest.contains('=').then_some((last, rest));
+            let start = &line[..line.len() - value.len()];
+            let end = if pending.is_some() { ' ' } else { '\n' };
+            written = format!("{start}{quote}{inside}{quote}{end}");
+        }
+        let interpolated = if quote == Some('\'') { "" } else { &written };
+        found.push(Assignment {
+            name: name.trim_end().to_owned(),
+            has_value: true,
+            references: references(interpolated).collect(),
+            written,
+        });
+    }
+    found
+}
+
+fn without_export(line: &str) -> &str {
+    line.strip_prefix("export")
+        .filter(|rest| rest.starts_with([' ', '\t']))
+        .map_or(line, str::trim_start)
 }
 
 fn place(file: &str, line: usize) -> Place {

@@ -74,6 +74,11 @@ impl<'a> FileSet<'a> {
         }
     }
 
+    /// Returns a file if it is at hand, without requesting it.
+    pub(crate) fn known(&self, path: &str) -> Option<&'a Content> {
+        self.files.get(path)
+    }
+
     pub(crate) fn has_pending_reads(&self) -> bool {
         !self.pending_reads.borrow().is_empty()
     }

@@ -7,7 +7,7 @@
 //!
 //! `dotenv` reads files of variables, `same` compares a stack with the cluster, and `import` plans a
 //! migration from Docker Swarm. `traefik` translates Traefik's labels to routes. `application` has the
-//! defaults of `swarmr deploy`.
+//! defaults of `swarmr deploy`, and `inputs` the variables and env files that a release keeps.
 
 mod advice;
 pub mod application;
@@ -20,19 +20,18 @@ mod file_set;
 mod finding;
 mod forms;
 pub mod import;
+mod inputs;
 mod load;
 mod merge;
 mod node;
 pub mod order;
 mod private_files;
-mod recover;
 mod redeploy;
 pub mod references;
 mod release;
 mod same;
 mod selection;
 pub mod traefik;
-mod unknown;
 mod variables;
 mod yaml;
 
@@ -46,14 +45,13 @@ pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackPullPol
 pub use file_set::{Content, Files};
 pub use finding::{Finding, summarize};
 pub use forms::{Folder, is_remote_context};
+pub use inputs::{KeptProject, KeptVariable, release_inputs};
 pub use load::Request;
 pub use private_files::{PrivateFiles, private_files};
-pub use recover::recover_variables;
 pub use redeploy::{Deployed, Redeployment, convert_again};
 pub use release::{REDACTED_VARIABLE, lost_variables, release_source};
 pub use same::{filled, same};
 pub use selection::record_selection;
-pub use unknown::unknown_value;
 pub use variables::Variables;
 pub use yaml::to_yaml;
 

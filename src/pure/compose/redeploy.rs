@@ -1,5 +1,5 @@
-//! Converts a deployed stack again, for a caller that has its Compose files but not the files that they
-//! refer to. What came from those stays as it is deployed, as long as the reference to it is unchanged.
+//! Converts a deployed stack again, for a caller that has only what its release has kept. What came from
+//! other files stays as that release had it, as long as the reference to it is unchanged.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use swarmr_spec::{ContainerSpec, ServiceSpec, image};
 use crate::convert::{self, Stack, StackFile};
 use crate::file_set::{FileSet, Files};
 use crate::finding::Findings;
+use crate::inputs::{entries, named_items, paths_of};
 use crate::load::{self, Project, Request};
 use crate::node::{Entry, Node, Value, path};
-use crate::unknown::{is_unknown, refuse_placeholders};
 use crate::variables::Variables;
 use crate::{Outcome, REDACTED_VARIABLE, finish, selection, yaml};
 
@@ -31,8 +31,13 @@ impl Variables {
 /// A stack as it is deployed.
 #[derive(Debug, Clone, Default)]
 pub struct Deployed {
-    /// The Compose files that it was deployed from.
+    /// The files that its release has kept.
     pub files: Files,
+    /// The shell's variables of that release. `None` if it has kept no inputs.
+    pub variables: Option<Variables>,
+    /// Whether the cluster has undone the release, and with it the new content of its secrets and configs.
+    pub was_rolled_back: bool,
+    /// The specs of the release.
     pub services: Vec<ServiceSpec>,
     /// The arguments of [`Stack::qualify`].
     pub namespace: String,
@@ -59,34 +64,40 @@ pub fn convert_again(
     })
 }
 
-pub(crate) fn convert_files(
+fn convert_files(
     request: &Request,
     file_set: &FileSet<'_>,
     findings: &Findings,
     deployed: &Deployed,
 ) -> Redeployment {
-    let mut project = load::load(request, file_set, findings);
+    let (mut project, sources) = load::load_with_sources(request, file_set, findings);
     if file_set.has_pending_reads() {
         return Redeployment::default();
     }
     let old_files = FileSet::new(&deployed.files);
-    let before = load::load(request, &old_files, &Findings::default()).tree;
+    let mut old_request = request.clone();
+    if let Some(variables) = &deployed.variables {
+        old_request.environment = variables.clone();
+    }
+    let (before, old_sources) =
+        load::load_with_sources(&old_request, &old_files, &Findings::default());
+    let new_mounts = &sources.relative_mounts - &old_sources.relative_mounts;
+    refuse_mounts(&project.tree, &new_mounts, findings);
     let mut kept = Vec::new();
     keep_pairs(
         &mut project.tree,
-        &before,
+        &before.tree,
         &request.name,
         deployed,
         &mut kept,
     );
     let mut kept_files = Vec::new();
     for kind in [FileKind::Secret, FileKind::Config] {
-        for name in make_external(&mut project, &before, kind, &request.name) {
+        for name in make_external(&mut project, &before, kind, &request.name, deployed) {
             kept_files.push((kind, qualify(&deployed.namespace, &name)));
         }
     }
     let selected = project.tree.take(selection::KEY);
-    refuse_placeholders(&project, findings);
     let mut stack = convert::convert(&request.name, project, file_set, findings);
     stack.qualify(&deployed.namespace, &deployed.shared_networks);
     if let Some(list) = selected {
@@ -108,6 +119,21 @@ pub(crate) fn convert_files(
     }
     keep_built_images(&mut stack, &deployed.services);
     Redeployment { stack, kept }
+}
+
+/// A relative path is one of the user's computer, which the nodes would take for one of their own.
+fn refuse_mounts(tree: &Node, relative: &BTreeSet<String>, findings: &Findings) {
+    for service in entries(tree, "services") {
+        let sources = named_items(&service.node, "volumes", "source");
+        if let Some(volumes) = service.node.get("volumes")
+            && sources.iter().any(|source| relative.contains(*source))
+        {
+            let message = "a relative path needs the project's directory. Deploy from there, or use a volume, \
+                           a config, or an absolute path on the nodes";
+            let key = format!("services.{}.volumes", service.key);
+            findings.error(&volumes.place, &key, message);
+        }
+    }
 }
 
 /// A key that names files of `NAME=VALUE` lines.
@@ -143,7 +169,7 @@ fn labels(container: &ContainerSpec) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// Replaces each service's env and label files with the deployed pairs.
+/// Replaces the env and label files that the release has not kept with the deployed pairs.
 fn keep_pairs(
     tree: &mut Node,
     before: &Node,
@@ -161,7 +187,9 @@ fn keep_pairs(
             continue;
         };
         for files in &PAIR_FILES {
-            if is_unchanged(&service.node, old, files.key) {
+            let paths = paths_of(&service.node, files.key);
+            let is_at_hand = paths.iter().all(|it| deployed.files.contains_key(*it));
+            if !is_at_hand && is_unchanged(&service.node, old, files.key) {
                 files.replace(&mut service.node, old, container);
                 kept.push(format!(
                     "service {name} keeps the deployed values of its {}; override them in \"{}\"",
@@ -216,33 +244,49 @@ fn is_unchanged(new: &Node, old: &Node, key: &str) -> bool {
     values.is_some_and(|(new, old)| yaml::write(new) == yaml::write(old))
 }
 
-/// Declares the secrets or configs whose content is not at hand as external. Returns their names.
-fn make_external(project: &mut Project, before: &Node, kind: FileKind, stack: &str) -> Vec<String> {
+/// Declares as external the secrets or configs whose content is not at hand, and those in use whose
+/// content is as before, so that a rotation lasts. Returns their names.
+fn make_external(
+    project: &mut Project,
+    before: &Project,
+    kind: FileKind,
+    stack: &str,
+    deployed: &Deployed,
+) -> Vec<String> {
     let section = format!("{}s", kind.word());
     let mut names = Vec::new();
+    let is_comparable = deployed.variables.is_some() && !deployed.was_rolled_back;
+    let in_use = references(&deployed.services, kind);
     let definitions = project.tree.get_mut(&section).and_then(Node::as_map_mut);
     for entry in definitions.into_iter().flatten() {
-        let old = before.get(&section).and_then(|it| it.get(&entry.key));
+        let old = before.tree.get(&section).and_then(|it| it.get(&entry.key));
         let node = &mut entry.node;
+        let name = node.get("name").and_then(Node::as_text);
+        let name = name.map_or_else(|| format!("{stack}_{}", entry.key), str::to_owned);
+        let qualified = qualify(&deployed.namespace, &name);
         let is_kept = |key: &str| old.is_some_and(|old| is_unchanged(node, old, key));
-        let value = project.contents.get(&path(&section, &entry.key));
-        let has_value = value.is_some_and(|text| !is_unknown(text));
+        let at = path(&section, &entry.key);
+        let value = project.contents.get(&at);
+        let is_as_before = is_comparable
+            && old.is_some_and(|old| yaml::write(old) == yaml::write(node))
+            && value == before.contents.get(&at)
+            && in_use
+                .iter()
+                .any(|it| StackFile::generation(it, &qualified).is_some());
         let content = node.get("content").and_then(Node::as_text);
-        // Empty content that was not edited comes from a variable that is now unset.
-        let lacks_content = content.is_some_and(|text| text.is_empty() || is_unknown(text));
-        let source = if content == Some(REDACTED) || (lacks_content && is_kept("content")) {
+        // Empty content that was not edited comes from a variable that has no value here.
+        let keeps_content = is_kept("content") && (is_as_before || content == Some(""));
+        let source = if content == Some(REDACTED) || keeps_content {
             "content"
         } else if is_kept("file") {
             "file"
-        } else if is_kept("environment") && !has_value {
+        } else if is_kept("environment") && (is_as_before || value.is_none()) {
             "environment"
         } else {
             continue;
         };
         drop(node.take(source));
-        let name = node.take("name");
-        let name = name.as_ref().and_then(Node::as_text);
-        let name = name.map_or_else(|| format!("{stack}_{}", entry.key), str::to_owned);
+        drop(node.take("name"));
         drop(node.take("external"));
         if let Some(entries) = node.as_map_mut() {
             entries.push(Entry::new("external", Node::plain(&entry.place, "true")));

@@ -115,7 +115,7 @@ fn redact(document: &mut Node) -> bool {
 }
 
 /// Returns whether a text is one variable without a default, and so reveals nothing.
-fn is_one_variable(text: &str) -> bool {
+pub(crate) fn is_one_variable(text: &str) -> bool {
     let Some(rest) = text.strip_prefix('$') else {
         return false;
     };
@@ -125,6 +125,17 @@ fn is_one_variable(text: &str) -> bool {
     let modifier = &inside[name_of(inside).len()..];
     let is_required = modifier.starts_with('?') || modifier.starts_with(":?");
     modifier.is_empty() || (is_required && !modifier.contains('}'))
+}
+
+/// Returns whether the content of a secret is the marker that [`redact`] has put in its place.
+pub(crate) fn is_redacted(content: &str) -> bool {
+    is_one_variable(content) && references(content).any(|name| name == REDACTED_VARIABLE)
+}
+
+/// Returns the names of the variables that a text interpolates.
+pub(crate) fn references(text: &str) -> impl Iterator<Item = String> {
+    let parts = text.split("$$").flat_map(|part| part.split('$').skip(1));
+    parts.map(|rest| name_of(rest.strip_prefix('{').unwrap_or(rest)).to_owned())
 }
 
 fn has_tag(node: &Node) -> bool {
@@ -137,7 +148,7 @@ fn has_tag(node: &Node) -> bool {
 }
 
 /// Adds the variables that a document interpolates, or refers to by name alone.
-fn add_variables(document: &Node, names: &mut BTreeSet<String>) {
+pub(crate) fn add_variables(document: &Node, names: &mut BTreeSet<String>) {
     for section in document.as_map().into_iter().flatten() {
         if is_foreign_extension(&section.key) {
             continue;
@@ -155,11 +166,7 @@ fn add_variables(document: &Node, names: &mut BTreeSet<String>) {
 fn add_interpolated(node: &Node, names: &mut BTreeSet<String>) {
     match &node.value {
         Value::Null => {}
-        Value::Text { text, .. } => {
-            let references = text.split("$$").flat_map(|part| part.split('$').skip(1));
-            let found = references.map(|rest| name_of(rest.strip_prefix('{').unwrap_or(rest)));
-            names.extend(found.map(str::to_owned));
-        }
+        Value::Text { text, .. } => names.extend(references(text)),
         Value::List(items) => {
             for item in items {
                 add_interpolated(item, names);

@@ -15,7 +15,7 @@ use crate::node::{Entry, Node, Place, Value};
 use crate::references::files_of;
 use crate::yaml;
 
-const FILE: &str = "swarmr.selection.yaml";
+pub(crate) const FILE: &str = "swarmr.selection.yaml";
 /// Other programs ignore it, as they do every extension.
 pub(crate) const KEY: &str = "x-swarmr-selection";
 

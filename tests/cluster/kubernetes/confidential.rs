@@ -32,18 +32,20 @@ services:
     command: [serve, '--password=${WORD}']
     environment: {LITERAL: plum47-environment, INTERPOLATED: '${WORD}'}
     env_file: web.env
-    secrets: [from-file, inline]
+    secrets: [from-file, inline, template]
     configs: [site]
     volumes: ['./app.conf:/etc/app.conf:ro']
     deploy: {update_config: {monitor: 1s}}
 secrets:
   from-file: {file: key.txt}
   inline: {content: plum47-inline-secret}
+  template: {content: 'plum47-template-${HIDDEN}'}
 configs:
   site: {content: '${WORD}'}
 ";
 
-/// Deploys the stack `shop` twice, so that it has a previous spec and an earlier release.
+/// Deploys the stack `shop` twice, so that it has a previous spec and an earlier release, and then changes a
+/// variable.
 fn deploy_project(node: &LocalNode) -> Result<()> {
     let folder = tempfile::tempdir()?;
     fs::create_dir(folder.path().join("app"))?;
@@ -57,9 +59,13 @@ fn deploy_project(node: &LocalNode) -> Result<()> {
         fs::write(folder.path().join(name), content)?;
     }
     for word in ["WORD=plum47-first\n", "WORD=plum47-second\n"] {
-        fs::write(folder.path().join(".env"), word)?;
+        fs::write(
+            folder.path().join(".env"),
+            format!("{word}HIDDEN=plum47-input\n"),
+        )?;
         in_project(node, folder.path(), "deploy --resolve-image never")?.ok()?;
     }
+    run(node, "stack set shop HIDDEN=plum47-changed-input");
     Ok(())
 }
 
@@ -114,6 +120,7 @@ fn docker_requests(names: &[String]) -> Result<Vec<(&'static str, String)>> {
         "/page/stacks/{}/overview",
         "/page/stacks/{}/releases/{}",
         "/page/stacks/deploy?stack={}",
+        "/page/stacks/deploy?stack={}&only=variables",
     ];
     let mut requests = Vec::new();
     let reads = reads.map(|(method, path, ..)| (*method, *path));
@@ -245,6 +252,20 @@ fn confidential_input_reaches_no_viewer_other_namespace_or_record() -> Result<()
     for client in [&viewer, &outsider, &member] {
         assert_clean_responses(&client.on_port(port), &docker)?;
         assert_clean_responses(client, &kubernetes)?;
+        // A plan without changes would confirm the guess.
+        let guess = json!({"Variables": {"Values": {"HIDDEN": "plum47-changed-input"}}});
+        let reply = client
+            .on_port(port)
+            .post("/swarmr/v1/stacks/shop/plan", &guess);
+        ensure!(matches!(reply.code, 403 | 404), "{}", reply.body);
+    }
+    for number in 1..=3 {
+        let release = admin
+            .try_get(&format!("/swarmr/v1/stacks/shop/releases/{number}"))?
+            .to_string();
+        for input in ["plum47-input", "plum47-changed-input", "plum47-template"] {
+            ensure!(!release.contains(input), "{release}");
+        }
     }
     for collection in [PODS, DEPLOYMENTS] {
         assert_clean("a watch", &viewer.watch(collection, "").event().to_string());
@@ -255,6 +276,7 @@ fn confidential_input_reaches_no_viewer_other_namespace_or_record() -> Result<()
     let events = admin.get(&events_until_now()?).expect_status(200);
     ensure!(events.to_string().contains("shop_web"), "{events}");
     assert_clean("an event", &events.to_string());
+    assert_clean("the history", &run(node, "stack history shop"));
     assert_clean("the audit log", &run(node, "audit --limit 0"));
     assert_clean("the daemon's log", &node.log(usize::MAX));
     eventually("the webhook gets events", WAIT_LIMIT, || {

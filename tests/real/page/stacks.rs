@@ -87,7 +87,7 @@ fn redeploys(browser: &Browser, node: &LocalNode) -> Result<()> {
     browser.wait_for_text("secret shop_key keeps its deployed content")?;
     let changes = browser.run("return document.querySelector('.changes').textContent")?;
     ensure!(
-        changes == "~ service shop_web: image web:1 to web:3",
+        changes == "~ variable TAG\n~ service shop_web: image web:1 to web:3",
         "{changes}"
     );
     inspect(browser, "redeploy-preview")?;

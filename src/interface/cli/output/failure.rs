@@ -233,7 +233,9 @@ impl From<DeployError> for Failure {
             DeployError::NotBuilt { .. } | DeployError::UnprotectedNetwork { .. } => {
                 Self::usage(message)
             }
-            DeployError::Joined { .. } => Self::new(Exit::Conflict, message),
+            DeployError::Joined { .. } | DeployError::NoInputs => {
+                Self::new(Exit::Conflict, message)
+            }
             DeployError::TimedOut { .. } => Self::new(Exit::TimedOut, message)
                 .next("The tasks are stopping in the background; run the command again to finish."),
         }

@@ -34,6 +34,10 @@ pub enum DeployError {
         reasons: Vec<String>,
         remedy: &'static str,
     },
+    #[error(
+        "releases keep their variables only once all managers run swarmr 0.4.0; until then, change them in the project, and deploy that"
+    )]
+    NoInputs,
     #[error("timed out: {left} tasks of removed services have not stopped")]
     TimedOut { left: usize },
     /// Progress could not be reported, for example because standard output is closed.

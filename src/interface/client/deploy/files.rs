@@ -1,8 +1,6 @@
-//! Secrets and configs of a stack, as the API takes and lists them.
+//! Secrets and configs of a stack, as the API lists them.
 
 use serde::Deserialize;
-use serde_json::{Value, json};
-use swarmr_compose::StackFile;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -33,18 +31,4 @@ pub struct ListedFile {
 #[serde(rename_all = "PascalCase")]
 pub struct ListedFileSpec {
     pub name: String,
-}
-
-pub(super) fn body(file: &StackFile) -> Value {
-    let mut body = json!({"Name": file.name, "Labels": file.labels});
-    if let Some(data) = &file.data {
-        body["Data"] = json!(data);
-    }
-    if let Some(driver) = &file.driver {
-        body["Driver"] = json!({"Name": driver, "Options": file.driver_opts});
-    }
-    if let Some(driver) = &file.template_driver {
-        body["Templating"] = json!({"Name": driver});
-    }
-    body
 }

@@ -1,8 +1,9 @@
 //! Pins the image tags of a service or a stack to digests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::Service;
+use swarmr_api_types::release_plan::ImagePin;
 use swarmr_compose::IMAGE;
 use swarmr_compose::compare::is_pinned_form;
 use swarmr_spec::service::Platform;
@@ -60,6 +61,32 @@ pub async fn pin_deployed(
         notify(&unpinned_warning(&unresolved.reason));
     }
     Ok(())
+}
+
+/// Resolves images by their names alone. Those that nodes must resolve themselves are left out.
+pub(super) async fn pin_each(
+    client: &Client,
+    names: &[String],
+    change_log: &ChangeLog<'_>,
+) -> Result<BTreeMap<String, ImagePin>, DeployError> {
+    let notify = |text: &str| change_log.say(text);
+    let mut pins = BTreeMap::new();
+    for name in names {
+        let mut spec = ServiceSpec::default();
+        spec.task_template.container_spec.image.clone_from(name);
+        let answers = pin_except(client, &mut spec, None, true, &notify).await;
+        answers.check("name the image with its digest")?;
+        if let Some((_, unresolved)) = answers.unresolved().into_iter().next() {
+            notify(&unpinned_warning(&unresolved.reason));
+            continue;
+        }
+        let pin = ImagePin {
+            platforms: spec.task_template.placement().platforms,
+            reference: spec.task_template.container_spec.image,
+        };
+        pins.insert(name.clone(), pin);
+    }
+    Ok(pins)
 }
 
 async fn pin_except(

@@ -1,8 +1,8 @@
 //! The networks of a stack. Missing ones are created; existing ones are never updated. The manager
 //! refuses a release that would have to change their isolation or encryption.
 
-use swarmr_api_types::network::{IpamConfig, NetworkIpam};
-use swarmr_api_types::{Network, NetworkCreate};
+use swarmr_api_types::Network;
+use swarmr_api_types::network::IpamConfig;
 use swarmr_compose::StackNetwork;
 use swarmr_spec::NetworkSpec;
 use swarmr_spec::network::is_nodes_own;
@@ -61,34 +61,6 @@ fn missing_protection(desired: &NetworkSpec, existing: &Network) -> Option<&'sta
         Some("internal")
     } else {
         (needs_encryption && !actual.is_encrypted()).then_some("encrypted")
-    }
-}
-
-pub(super) fn body(network: &StackNetwork) -> NetworkCreate {
-    let spec = network.spec.clone();
-    let config = spec.ipam.config.into_iter().map(|config| IpamConfig {
-        subnet: config.subnet,
-        ip_range: config.ip_range,
-        gateway: config.gateway,
-        ..IpamConfig::default()
-    });
-    NetworkCreate {
-        name: spec.name,
-        check_duplicate: true,
-        driver: network.driver.clone(),
-        // Without it, a driver other than overlay would create a network on one node only.
-        scope: "swarm".to_owned(),
-        enable_ipv6: spec.enable_ipv6,
-        ipam: Some(NetworkIpam {
-            driver: spec.ipam.driver,
-            options: None,
-            config: config.collect(),
-        }),
-        internal: spec.internal,
-        attachable: spec.attachable,
-        options: spec.options,
-        labels: spec.labels,
-        ..NetworkCreate::default()
     }
 }
 

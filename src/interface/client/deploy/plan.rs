@@ -1,26 +1,29 @@
 //! A release that the cluster plans and carries out. A preview prints the plan, and a deployment applies it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use swarmr_api_types::Service;
 use swarmr_api_types::release::{ReleaseStatus, RollbackStatus, StackRelease};
 use swarmr_api_types::release_plan::{
     DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest, Rotation,
+    VariableChange,
 };
-use swarmr_compose::{Stack, StackFile, advice_with_keys};
+use swarmr_compose::{Stack, advice_with_keys};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::json_size::JsonSize;
-use swarmr_spec::network::is_nodes_own;
-use swarmr_spec::release::{MAX_SOURCE_BYTES, ReleaseSource};
+use swarmr_spec::release::{MAX_INPUT_BYTES, MAX_SOURCE_BYTES, ReleaseSource};
 
 use super::change::Verb;
-use super::{ChangeLog, DeployError, DeployOptions, RollbackError, files, networks, prepare};
+use super::{
+    ChangeLog, DeployError, DeployMode, DeployOptions, RollbackError, images, networks, prepare,
+};
 use crate::{Client, ClientError};
 
 const WITHOUT_FILES: &str = "the release is kept without its Compose files, because they exceed 512 KiB or their inline secrets cannot be removed";
+const WITHOUT_INPUTS: &str =
+    "the release is kept without its variables and env files, because they exceed 256 KiB";
 /// The time between two plans while a node pulls an image. The manager waits too.
 const PULL_POLL: Duration = Duration::from_millis(200);
 
@@ -45,39 +48,88 @@ impl Plan {
     ) -> Result<Self, DeployError> {
         let client = options.client;
         // Read first, so that a release that changes the images that are kept below makes this plan stale.
-        let newest = client.stack_status(&stack.name).await?.newest;
+        let status = client.stack_status(&stack.name).await?;
         let existing = prepare(options, &mut stack, change_log).await?;
         let network_warnings = networks::check(client, &stack.networks).await?;
         let has_files = limit_source(&mut source);
-        let own_networks = stack
-            .networks
-            .iter()
-            .filter(|it| !it.external && !is_nodes_own(&it.spec.name));
+        let inputs = stack
+            .inputs
+            .take()
+            .filter(|_| has_files && status.keeps_inputs);
+        let is_too_large = inputs
+            .as_ref()
+            .is_some_and(|it| JsonSize::of(it).bytes > MAX_INPUT_BYTES);
+        let name = stack.name.clone();
         let logins = stack.services.iter().zip(&options.logins);
+        let registry_auth = logins
+            .filter_map(|(spec, login)| Some((spec.name.clone(), login.clone()?)))
+            .collect();
         let desired = DesiredStack {
-            networks: own_networks.map(networks::body).collect(),
-            secrets: stack.secrets.iter().map(file_entry).collect(),
-            configs: stack.configs.iter().map(file_entry).collect(),
-            registry_auth: logins
-                .filter_map(|(spec, login)| Some((spec.name.clone(), login.clone()?)))
-                .collect(),
+            registry_auth,
             sharing_services: sharing_services(&stack, &existing),
-            services: stack.services,
-            disabled_services: stack.disabled_services,
-            selector_services: stack.selector_services,
-            network_policies: stack.network_policies,
-            source,
+            inputs: inputs.filter(|_| !is_too_large),
+            ..DesiredStack::of(stack, source)
         };
         let request = ReleaseRequest {
             stack: Some(desired),
             rollback: false,
             rotation: None,
+            variables: None,
             options: ReleaseOptions {
                 prune: options.prunes,
                 ..release_options.clone()
             },
         };
-        let mut plan = Self::request(client, stack.name, request, newest).await?;
+        let plan = Self::request(client, name, request, status.newest).await?;
+        let mut plan = Self::await_pulls(plan, client, change_log).await?;
+        plan.preview.warnings.extend(network_warnings);
+        if !has_files && plan.has_changes() {
+            plan.preview.warnings.push(WITHOUT_FILES.to_owned());
+        }
+        if is_too_large && plan.has_changes() {
+            plan.preview.warnings.push(WITHOUT_INPUTS.to_owned());
+        }
+        Ok(plan)
+    }
+
+    /// Plans a change of variables, which is rolled back if it fails. `None` unsets one. Like
+    /// [`Self::deployment`], it only reads.
+    pub async fn variables(
+        client: &Client,
+        stack: &str,
+        values: &BTreeMap<String, Option<String>>,
+        options: &ReleaseOptions,
+        change_log: &ChangeLog<'_>,
+    ) -> Result<Self, DeployError> {
+        let status = client.stack_status(stack).await?;
+        if status.newest.is_some() && !status.keeps_inputs {
+            return Err(DeployError::NoInputs);
+        }
+        let request = |change: &VariableChange, pull_images| ReleaseRequest {
+            variables: Some(change.clone()),
+            options: ReleaseOptions {
+                always_roll_back: true,
+                pull_images,
+                ..options.clone()
+            },
+            ..ReleaseRequest::default()
+        };
+        let mut change = VariableChange {
+            values: values.clone(),
+            images: BTreeMap::new(),
+        };
+        let unpinned = client.plan_release(stack, &request(&change, false)).await?;
+        change.images = images::pin_each(client, &unpinned.new_images, change_log).await?;
+        let pinned = request(&change, change_log.mode == DeployMode::Apply);
+        let plan = Self::request(client, stack.to_owned(), pinned, status.newest).await?;
+        Ok(Self::await_pulls(plan, client, change_log).await?)
+    }
+
+    async fn await_pulls(
+        mut plan: Self,
+        client: &Client,
+        change_log: &ChangeLog<'_>,
+    ) -> Result<Self, ClientError> {
         let mut announced = BTreeSet::new();
         while !plan.preview.pulling.is_empty() {
             for image in plan.preview.pulling {
@@ -89,10 +141,6 @@ impl Plan {
             // Only applying it must fail if another release has begun meanwhile.
             plan.request.options.after = None;
             plan = Self::request(client, plan.stack, plan.request, plan.newest).await?;
-        }
-        plan.preview.warnings.extend(network_warnings);
-        if !has_files && plan.has_changes() {
-            plan.preview.warnings.push(WITHOUT_FILES.to_owned());
         }
         Ok(plan)
     }
@@ -108,6 +156,7 @@ impl Plan {
             stack: None,
             rollback: true,
             rotation: None,
+            variables: None,
             options: ReleaseOptions {
                 supersede: true,
                 ..options.clone()
@@ -303,12 +352,4 @@ fn limit_source(source: &mut ReleaseSource) -> bool {
         source.files.clear();
     }
     !source.files.is_empty()
-}
-
-fn file_entry(file: &StackFile) -> Value {
-    if file.external {
-        json!({"Name": file.name})
-    } else {
-        files::body(file)
-    }
 }

@@ -1,7 +1,7 @@
 //! The checks of a new release of a stack.
 
 use swarmr_spec::json_size::JsonSize;
-use swarmr_spec::release::MAX_SOURCE_BYTES;
+use swarmr_spec::release::{MAX_INPUT_BYTES, MAX_SOURCE_BYTES};
 use swarmr_state::State;
 use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::release::{KEPT_RELEASES, ReleaseChange, ReleaseOrigin};
@@ -36,6 +36,20 @@ pub(crate) fn check_commit(
     next: &State,
 ) -> Result<(), AdmissionError> {
     check_source(&commit.origin)?;
+    let mut violations = LimitViolations::default();
+    violations.bytes(
+        "Inputs",
+        (
+            0,
+            commit
+                .inputs
+                .as_ref()
+                .map_or(0, |it| it.expose().len() as u64),
+        ),
+        (MAX_INPUT_BYTES as u64, "as JSON"),
+        "put large values into secrets or configs",
+    );
+    require_none("release", violations.0)?;
     check_total(total_bytes(state), total_bytes(next))
 }
 

@@ -15,6 +15,7 @@ mod runs;
 mod services;
 mod slots;
 pub(crate) mod snapshot;
+mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -28,7 +29,7 @@ use swarmr_compose::references::resolve_all;
 use swarmr_protocol::slot::Adoption;
 use swarmr_spec::file::FileId;
 use swarmr_spec::network_policy::NetworkPolicySpec;
-use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::release::{ReleaseInputs, ReleaseSource};
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Labels, STACK_LABEL};
 use swarmr_spec::summary::Summary;
@@ -45,6 +46,7 @@ pub use self::directories::FoundDirectories;
 pub use self::files::FileEntry;
 pub use self::slots::{Predecessor, SlotChange, SlotFacts, keeps_slots};
 pub use self::snapshot::ReleaseSnapshot;
+pub use self::variables::{KeptRelease, VariablesDeployment, change_variables};
 use crate::references::resolve_selector_network;
 use crate::request::{RequestContext, RequestError};
 
@@ -62,6 +64,7 @@ pub struct Deployment {
     /// The registry credentials of services, by their names.
     pub logins: BTreeMap<String, RegistryAuth>,
     pub source: ReleaseSource,
+    pub inputs: Option<ReleaseInputs>,
 }
 
 /// The checks of the front end's own endpoints, which a release must not get around.
@@ -167,6 +170,7 @@ impl<'a> Planner<'a> {
     ) -> Result<Planned, RequestError> {
         let mut specs = desired.specs;
         self.check_names(&specs)?;
+        let inputs = self.plan_inputs(&desired.source, desired.inputs);
         self.disabled = desired.disabled_services;
         if self.options.restore.is_none() {
             // Such a job would reset the passwords in the stack's own data.
@@ -201,7 +205,9 @@ impl<'a> Planner<'a> {
             self.prune_generations(self.used_files(&specs, &secrets, &configs));
         }
         self.fit_file_quotas(&specs, &secrets, &configs);
-        Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(desired.source))))
+        let mut planned = self.finish(ReleaseOrigin::Deploy(Arc::new(desired.source)));
+        planned.commit.inputs = inputs;
+        Ok(planned)
     }
 
     pub fn rollback(mut self, target: &'a Release) -> Result<Planned, RequestError> {
@@ -397,6 +403,7 @@ impl<'a> Planner<'a> {
                 timeout: self.options.timeout,
                 is_rotation: false,
                 snapshot: None,
+                inputs: None,
             },
         };
         planned.announce_gaps(self.state, self.now);

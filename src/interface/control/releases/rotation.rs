@@ -53,17 +53,11 @@ impl Planner<'_> {
                 .notes
                 .push(format!("Updating the services that use it: {users}"));
         }
-        let source = state
-            .stack_history(self.stack)
-            .and_then(|history| {
-                history
-                    .releases
-                    .iter()
-                    .rfind(|release| !release.was_rolled_back)
-            })
-            .map(|release| release.source.clone());
+        let release = state.stack_history(self.stack).and_then(|it| it.current());
+        let source = release.map(|it| it.source.clone());
         let mut planned = self.finish(ReleaseOrigin::Deploy(source.unwrap_or_default()));
         planned.commit.is_rotation = true;
+        planned.commit.inputs = release.and_then(|it| it.inputs.clone());
         Ok(planned)
     }
 

@@ -1,18 +1,22 @@
-//! Deploys a stack from a pasted Compose file, or again from the files of its newest release.
+//! Deploys a stack from a pasted Compose file, or again from the files and inputs of a release, or changes
+//! only its variables.
 
 use hyper::{Response, StatusCode};
+use maud::html;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy};
+use swarmr_compose::application::GENERATED_FILE;
 use swarmr_compose::{Finding, stack_name};
 use swarmr_http_server::{Body, Query, Refusal};
 
 use swarmr_state::State;
 
 use super::ROLE;
-use super::draft::{Converted, Draft};
+use super::draft::{Converted, Draft, Mistake};
 use super::page;
 use super::progress::{Progress, ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use crate::auth::UiUser;
+use crate::layout::Layout;
 use crate::outcome::Subject;
 use crate::parts::stack_path;
 use crate::reply;
@@ -46,18 +50,22 @@ impl Outcome {
     }
 }
 
-/// Renders the form, with the files of the stack's newest release if it has one. A link cannot prefill
-/// it with anything else.
+/// Renders the form, with the files of the stack's current release or of the one that is named. A link
+/// cannot prefill it with anything else.
 pub(crate) async fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
+    let role = ui_user.api_client.role();
+    if role < ROLE {
+        let body = html! { p { "You are signed in as " (role) ", but deploying requires the " (ROLE) " role." } };
+        return Layout::of(ui_user, "Deploy a stack").answer(StatusCode::OK, body);
+    }
     let name = query.get("stack").unwrap_or_default();
     let state = ui_user.api_client.state();
-    let release = state.newest_release(name);
-    let draft = release.and_then(|release| Draft::of_release(&state, name, release));
-    let mut draft = draft.unwrap_or_else(|| Draft::empty(name));
-    if !draft.variables.is_empty() && ui_user.api_client.role() >= ROLE {
-        // Only to learn which variables need a value.
-        drop(draft.convert_in_background().await);
-    }
+    let named = query.get("release").filter(|_| query.get("only").is_none());
+    let number = named.and_then(|it| it.parse().ok()).or_else(|| {
+        let history = state.stack_history(name)?;
+        Some(history.current().or(history.releases.last())?.number)
+    });
+    let draft = Draft::open(&state, name, number, query).await;
     page::render(ui_user, &draft, None)
 }
 
@@ -66,26 +74,24 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     let name = form.get("stack").unwrap_or_default().trim();
     let state = ui_user.api_client.state();
     let number: Option<u64> = form.get("release").and_then(|it| it.parse().ok());
-    let release = number.and_then(|number| state.stack_history(name)?.release(number));
-    let draft = release.and_then(|release| Draft::of_release(&state, name, release));
-    let mut draft = draft.unwrap_or_else(|| Draft::empty(name));
+    let mut draft = Draft::open(&state, name, number, form).await;
     draft.read(form);
     let action = form.get("do").unwrap_or_default();
-    let converted = match obstacle(ui_user, &state, &draft, number) {
+    let converted = match obstacle(ui_user, &state, &draft) {
         Some(outcome) => Err(Box::new(outcome)),
-        None => convert(&mut draft).await,
+        None => convert(&draft).await,
     };
     let respond = |outcome: Outcome| match action {
         // `compose.js` sends this request while the user types.
         "check" => reply::html(StatusCode::OK, page::findings(&draft, &outcome.findings)),
         _ => page::render(ui_user, &draft, Some(&outcome)),
     };
-    let mut converted = match converted {
+    let (converted, findings) = match converted {
         Ok(converted) => converted,
         Err(outcome) => return respond(*outcome),
     };
     let mut outcome = Outcome {
-        findings: std::mem::take(&mut converted.warnings),
+        findings,
         ..Outcome::default()
     };
     if action == "check" {
@@ -102,8 +108,9 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
             return respond(outcome);
         }
         if action != "deploy" || !dry_run.progress.was_previewed(form) {
-            let notes = &mut dry_run.progress.notes;
-            notes.extend(converted.redeployment.kept);
+            if let Converted::Files(redeployment, _) = converted {
+                dry_run.progress.notes.extend(redeployment.kept);
+            }
             outcome.refusal = (action == "deploy").then(outdated_preview);
             outcome.plan = Some(dry_run.progress);
             return respond(outcome);
@@ -123,14 +130,8 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     respond(outcome)
 }
 
-/// Returns why a draft cannot be deployed whatever its files contain. `release` is the one that the form
-/// showed.
-fn obstacle(
-    ui_user: &UiUser,
-    state: &State,
-    draft: &Draft,
-    release: Option<u64>,
-) -> Option<Outcome> {
+/// Returns why a draft cannot be deployed whatever its files contain.
+fn obstacle(ui_user: &UiUser, state: &State, draft: &Draft) -> Option<Outcome> {
     let role = ui_user.api_client.role();
     if role < ROLE {
         let message =
@@ -138,30 +139,24 @@ fn obstacle(
         return Some(Outcome::refused(StatusCode::FORBIDDEN, message));
     }
     let newest = state.newest_release(&draft.name).map(|it| it.number);
-    if let Some(shown) = release.filter(|shown| newest != Some(*shown)) {
+    if let Some(shown) = draft.after.filter(|shown| newest != Some(*shown)) {
         let message = format!(
-            "These are the files of release {shown}, which is no longer the stack's newest one. Copy your \
-             changes, and start again from the list of stacks."
+            "This form was opened at release {shown}, which is no longer the stack's newest one. Copy your \
+             changes, and start again from the stack's page."
         );
         return Some(Outcome::refused(StatusCode::CONFLICT, message));
     }
     None
 }
 
-async fn convert(draft: &mut Draft) -> Result<Converted, Box<Outcome>> {
-    let converted = draft.convert_in_background().await;
-    let missing = draft.missing_variables();
-    if !missing.is_empty() {
-        let message = format!(
-            "These variables need a value, because the cluster does not store it: {}",
-            missing.join(", ")
-        );
-        return Err(Outcome::refused(StatusCode::BAD_REQUEST, message).into());
-    }
-    converted.map_err(|findings| {
-        Box::new(Outcome {
-            findings,
-            ..Outcome::default()
+async fn convert(draft: &Draft) -> Result<(Converted, Vec<Finding>), Box<Outcome>> {
+    draft.convert().await.map_err(|mistake| {
+        Box::new(match mistake {
+            Mistake::Variables(message) => Outcome::refused(StatusCode::BAD_REQUEST, message),
+            Mistake::Files(findings) => Outcome {
+                findings,
+                ..Outcome::default()
+            },
         })
     })
 }
@@ -188,14 +183,24 @@ async fn run(
         prunes: draft.prunes,
     };
     let mut change_log = ChangeLog::new(&log, mode, false);
-    let mut stack = converted.redeployment.stack.clone();
-    stack.omit_copy_jobs();
-    let source = converted.source.clone();
-    let release_options = ReleaseOptions {
-        pull_images: mode == DeployMode::Apply,
-        ..ReleaseOptions::default()
+    let plan = match converted {
+        Converted::Variables(values) => {
+            let options = ReleaseOptions::default();
+            Plan::variables(&client, &draft.name, values, &options, &change_log).await
+        }
+        Converted::Files(redeployment, source) => {
+            let release_options = ReleaseOptions {
+                pull_images: mode == DeployMode::Apply,
+                // As `swarmr deploy` does.
+                always_roll_back: source.files.iter().any(|it| it.path == GENERATED_FILE),
+                ..ReleaseOptions::default()
+            };
+            // A dry run would assume that missing images get built, which the web UI never does.
+            let planning = ChangeLog::new(&log, DeployMode::Apply, false);
+            let (stack, source) = (redeployment.stack.clone(), source.clone());
+            Plan::deployment(&options, &release_options, stack, source, &planning).await
+        }
     };
-    let plan = Plan::deployment(&options, &release_options, stack, source, &change_log).await;
     let result = match plan {
         Ok(plan) => carry_out(&plan, &client, Some(form), &mut change_log).await,
         Err(error) => Err(refusal_of(error)),

@@ -2,7 +2,9 @@
 
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
-use swarmr_compose::Finding;
+use swarmr_api_types::uri::encode;
+use swarmr_compose::{Finding, KeptProject};
+use swarmr_control::releases::KeptRelease;
 use swarmr_http_server::Body;
 
 use super::deploy::Outcome;
@@ -20,6 +22,7 @@ const MIN_ROWS: usize = 6;
 /// `outcome` is `None` until the form has been submitted.
 pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>) -> Response<Body> {
     let title = match draft.base {
+        Some(_) if draft.is_only_variables => format!("Variables of stack {}", draft.name),
         Some(_) => format!("Redeploy stack {}", draft.name),
         None => "Deploy a stack".to_owned(),
     };
@@ -33,16 +36,27 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>)
             @match &draft.base {
                 Some(base) => {
                     input type="hidden" name="stack" value=(draft.name);
-                    input type="hidden" name="release" value=(base.release);
+                    input type="hidden" name="release" value=(base.number);
+                    @if let Some(after) = draft.after { input type="hidden" name="after" value=(after); }
                 }
                 None => label { "Stack " input name="stack" required value=(draft.name) autocomplete="off"; },
             }
-            div.sources { @for index in 0..draft.source.files.len() { (file(draft, index)) } }
+            @if draft.is_only_variables {
+                input type="hidden" name="only" value="variables";
+            } @else {
+                div.sources { @for index in 0..draft.source.files.len() { (file(draft, index, found)) } }
+            }
             div #findings role="status" { (findings(draft, found)) }
             (variables(draft, outcome.is_some()))
-            label {
-                input type="checkbox" name="prune" value="1" checked[draft.prunes];
-                " Remove services that are no longer in the file"
+            @if !draft.is_only_variables {
+                label {
+                    input type="checkbox" name="prune" value="1" checked[draft.prunes];
+                    " Remove services that are no longer in the file"
+                }
+            }
+            p #expired.refusal role="alert" hidden {
+                "Your session has ended. " a href=(path(&[])) target="_blank" { "Sign in again in another tab" }
+                ", and then repeat this step."
             }
             div.buttons {
                 button name="do" value="plan" { "Preview" }
@@ -62,13 +76,18 @@ fn introduction(ui_user: &UiUser, draft: &Draft) -> Markup {
     let profiles = &draft.source.profiles;
     html! {
         @match &draft.base {
+            Some(base) if draft.is_only_variables => p {
+                "This deploys " (release_link(&draft.name, base.number, &format!("release {}", base.number)))
+                " again with other values, and rolls back if that fails. Images, shipped files and rotated secrets stay."
+            },
             Some(base) => p {
-                "These are the files of " (release_link(&draft.name, base.release, &format!("release {}", base.release)))
+                "These are the files of " (release_link(&draft.name, base.number, &format!("release {}", base.number)))
                 @if !profiles.is_empty() { ", with the profiles " (profiles.join(", ")) }
                 ". Built images, and what came from other files, stay as they are deployed."
                 @if draft.source.files.iter().any(|file| file.content.contains("!override")) {
                     " A key with " code { "!override" } " replaces that of the earlier files, so edit it there."
                 }
+                (other_releases(ui_user, draft, base))
             },
             None => {
                 (naming_hint(ui_user))
@@ -80,19 +99,56 @@ fn introduction(ui_user: &UiUser, draft: &Draft) -> Markup {
     }
 }
 
-fn file(draft: &Draft, index: usize) -> Markup {
+/// Says if the stack does not run the form's release, or if a later one was rolled back.
+fn other_releases(ui_user: &UiUser, draft: &Draft, base: &KeptRelease) -> Markup {
+    let cluster = ui_user.api_client.state();
+    let history = cluster.stack_history(&draft.name);
+    let current = history.and_then(|it| it.current()).map(|it| it.number);
+    let shown = history.and_then(|it| it.release(base.number));
+    let undone = cluster.newest_release(&draft.name);
+    let undone =
+        undone.filter(|it| it.was_rolled_back && it.number != base.number && !it.is_rotation);
+    let open = |number: u64| {
+        let form = path(&["stacks", "deploy"]);
+        html! { a href={ (form) "?stack=" (encode(&draft.name)) "&release=" (number) } { "Open the files of release " (number) } "." }
+    };
+    html! {
+        @if shown.is_some_and(|it| it.failure.is_some()) { " " strong { "This release has failed." } }
+        @if let Some(current) = current.filter(|it| *it != base.number) {
+            " The stack runs release " (current) ". " (open(current))
+        }
+        @if let Some(undone) = undone {
+            " Release " (undone.number) " has failed and was rolled back. " (open(undone.number))
+        }
+    }
+}
+
+fn file(draft: &Draft, index: usize, findings: &[Finding]) -> Markup {
     let file = &draft.source.files[index];
     let id = file_field(index);
     let rows = match draft.base {
         Some(_) => (file.content.lines().count() + 1).clamp(MIN_ROWS, ROWS),
         None => ROWS,
     };
+    let has_credential = draft.base.is_some()
+        && file
+            .content
+            .lines()
+            .any(|line| credentials::find(line).is_some());
+    let has_error = findings
+        .iter()
+        .any(|it| it.is_error && file.path == *it.place.file);
+    let area = html! {
+        // Browsers drop the first line break of a text area.
+        textarea id=(id) name=(id) rows=(rows) spellcheck="false" required[index == 0] { "\n" (file.content) }
+    };
     html! {
         label for=(id) {
             @if draft.base.is_some() { (file_name(&draft.source, file)) } @else { "Compose file" }
         }
-        // Browsers drop the first line break of a text area.
-        textarea id=(id) name=(id) rows=(rows) spellcheck="false" required[index == 0] { "\n" (file.content) }
+        @if has_credential {
+            details open[has_error] { summary { "Show the file, which has credentials" } (area) }
+        } @else { (area) }
     }
 }
 
@@ -102,10 +158,14 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
             fieldset {
                 legend { "Variables" }
                 p.hint {
-                    "An empty field keeps what the release had. A variable that you leave unset gets its default \
-                     from the files, and a secret that it holds keeps its content."
+                    @if draft.asks_for_values() {
+                        "This release has not kept the values, so enter them once. "
+                    } @else {
+                        "An empty field keeps the release's value. The project's next deployment brings its own values. "
+                    }
+                    "A variable that you leave unset gets its default from the files."
                 }
-                div.variables { @for it in &draft.variables { (variable(it, is_submitted)) } }
+                div.variables { @for it in &draft.variables { (variable(it, draft.asks_for_values(), is_submitted)) } }
             }
         }
         details open[!draft.env_file.is_empty()] {
@@ -117,14 +177,14 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
     }
 }
 
-fn variable(variable: &Variable, is_submitted: bool) -> Markup {
+fn variable(variable: &Variable, needs_value: bool, is_submitted: bool) -> Markup {
     let id = variable.value_field();
-    let is_invalid = is_submitted && variable.is_missing;
+    let is_invalid = is_submitted && needs_value && variable.value.is_empty() && !variable.is_unset;
     let is_public =
         |value: &str| credentials::find(&format!("{}={value}", variable.name)).is_none();
-    let placeholder = match variable.recovered.as_deref() {
-        _ if variable.is_missing => "needs a value",
-        Some(value) if is_public(value) => value,
+    let placeholder = match variable.kept.as_deref() {
+        _ if needs_value => "needs a value",
+        Some(value) if is_public(value) && !value.contains('\n') => value,
         _ => "unchanged",
     };
     html! {
@@ -166,9 +226,6 @@ fn preview(outcome: &Outcome) -> Markup {
 pub(super) fn findings(draft: &Draft, findings: &[Finding]) -> Markup {
     let errors = findings.iter().filter(|it| it.is_error).count();
     html! {
-        @if !draft.missing_variables().is_empty() {
-            p.next { "The files are checked once these variables are filled in: " (draft.missing_variables().join(", ")) }
-        }
         @if !findings.is_empty() {
             p { (count(errors, "error")) ", " (count(findings.len() - errors, "warning")) }
             ul { @for it in findings { li { (finding(draft, it)) } } }
@@ -193,7 +250,7 @@ fn finding(draft: &Draft, finding: &Finding) -> Markup {
                     @if files.len() > 1 { " of " (file_name(&draft.source, &files[index])) }
                 }
             }
-            None => @if finding.place.file.ends_with("/.env") { "Variables, line " (line) },
+            None => @if *finding.place.file == *KeptProject::DEFINITIONS { "Variables, line " (line) },
         }
         " " @if !finding.key.is_empty() { code { (finding.key) } " " }
         (state(tone, &finding.message))

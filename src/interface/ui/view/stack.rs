@@ -49,7 +49,10 @@ pub(super) fn render(ctx: &ViewContext, stack: &str) -> Result<RenderedView, Not
     };
     let actions = html! {
         p.buttons {
-            @if releases::may_change(ctx, stack) { a.button href=(releases::redeploy_path(stack)) { "Redeploy" } }
+            @if releases::may_change(ctx, stack) {
+                a.button href=(releases::redeploy_path(stack)) { "Redeploy" }
+                a.button href={ (releases::redeploy_path(stack)) "&only=variables" } { "Variables" }
+            }
             a.button href=(releases_path(stack)) { "Releases" }
             a.button href=(logs_path(stack)) { "Logs" }
             @if ctx.state.supports(Feature::Maintenance) { (button(ctx.role_for(&prefix(stack)), &maintenance, stack)) }

@@ -26,6 +26,7 @@ use crate::convert::{self, Stack};
 use crate::fields::boolean;
 use crate::file_set::Files;
 use crate::finding::Findings;
+use crate::inputs::{entries, kept_inputs};
 use crate::load::{self, Request};
 use crate::node::{Entry, Node, Place, Value};
 use crate::references::files_of;
@@ -127,7 +128,10 @@ impl Application {
                 let position = source.files.iter().filter(|file| !file.included).count();
                 source.files.insert(position, file);
             }
-            let stack = convert::convert(&request.name, project, file_set, findings);
+            let is_derived = self.environment.is_some();
+            let inputs = kept_inputs(request, files, &project, &sources, is_derived);
+            let mut stack = convert::convert(&request.name, project, file_set, findings);
+            stack.inputs = Some(inputs);
             ports::check_protected_routes(&stack, &written, findings);
             self.check_replaced_mounts(&stack, &written, findings);
             (stack, source)
@@ -253,12 +257,6 @@ fn text<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
 
 fn is_true(node: &Node, key: &str) -> bool {
     text(node, key).and_then(boolean) == Some(true)
-}
-
-fn entries<'a>(node: &'a Node, key: &str) -> &'a [Entry] {
-    node.get(key)
-        .and_then(Node::as_map)
-        .map_or(&[], Vec::as_slice)
 }
 
 fn entries_mut<'a>(node: &'a mut Node, key: &str) -> impl Iterator<Item = &'a mut Entry> + use<'a> {

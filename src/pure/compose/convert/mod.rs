@@ -32,6 +32,7 @@ use swarmr_spec::config::Payload;
 use swarmr_spec::extension::Readiness;
 use swarmr_spec::namespace::{qualify, qualify_network};
 use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::release::ReleaseInputs;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NetworkSpec, ServiceSpec, image};
@@ -74,6 +75,8 @@ pub struct Stack {
     pub builds: Vec<StackBuild>,
     /// By the familiar names of the images.
     pub pull_policies: BTreeMap<String, StackPullPolicy>,
+    /// What its release keeps of the variables and env files. [`crate::convert`] leaves it unset.
+    pub inputs: Option<ReleaseInputs>,
 }
 
 impl Stack {
@@ -309,6 +312,7 @@ pub(crate) fn convert(
     routes::insert_update_defaults(&mut services, &selector_services);
     let networks = used.iter().map(|name| networks::used(&scope, name));
     Stack {
+        inputs: None,
         name: stack.to_owned(),
         networks: networks.collect(),
         secrets: scope.secrets.values().cloned().collect(),

@@ -13,7 +13,7 @@ use crate::forms::{self, Folder};
 use crate::merge::{FILE, merge, remove_reset_keys};
 use crate::node::{Entry, Node, Place, Value, is_foreign_extension, path};
 use crate::variables::{Lookup, Variables};
-use crate::{dotenv, yaml};
+use crate::{dotenv, inputs, yaml};
 
 /// Maximum total size of all files after interpolation. A file can be referenced repeatedly, even
 /// recursively.
@@ -61,6 +61,10 @@ pub(crate) struct Sources {
     pub compose_files: Vec<String>,
     /// The paths of the env files that were named for interpolation, including those of included files.
     pub env_files: Vec<String>,
+    /// The env files that were read for the interpolation of the request's own files, also by default.
+    pub variable_files: Vec<String>,
+    /// Likewise those of included files.
+    pub included_variable_files: Vec<String>,
     /// The variables that env files define, including those of included files.
     pub env_names: BTreeSet<String>,
     /// The sources of the bind mounts that are written as relative paths, made absolute.
@@ -77,6 +81,8 @@ struct Loader<'a> {
     budget: Cell<usize>,
     contents: RefCell<BTreeMap<String, String>>,
     sources: RefCell<Sources>,
+    /// The env files that were looked for.
+    variable_files: RefCell<Vec<String>>,
 }
 
 /// The base directory and variables of files that are loaded together.
@@ -103,6 +109,7 @@ pub(crate) fn load_with_sources(
     let loader = Loader::new(request, file_set, findings);
     let command_line = start_of("command line");
     let variables = loader.variables();
+    let variable_files = loader.variable_files.take();
     let context = LoadContext {
         folder: request.folder.clone(),
         variables: variables.lookup(),
@@ -121,7 +128,12 @@ pub(crate) fn load_with_sources(
         variables,
         left_out,
     };
-    (project, loader.sources.into_inner())
+    let sources = Sources {
+        variable_files,
+        included_variable_files: loader.variable_files.into_inner(),
+        ..loader.sources.into_inner()
+    };
+    (project, sources)
 }
 
 /// The variables that the request's Compose files are interpolated with.
@@ -149,6 +161,7 @@ impl<'a> Loader<'a> {
             budget: Cell::new(MAX_BYTES),
             contents: RefCell::new(BTreeMap::new()),
             sources: RefCell::default(),
+            variable_files: RefCell::default(),
         }
     }
 
@@ -202,6 +215,7 @@ impl<'a> Loader<'a> {
             .is_some_and(|it| ["1", "t", "true"].contains(&it.to_ascii_lowercase().as_str()));
         if files.is_empty() && !is_disabled {
             let file = folder.absolute(".env");
+            self.variable_files.borrow_mut().push(file.clone());
             if let Some(bytes) = self.file_set.optional_file(&file, place, "", self.findings)
                 && self.has_capacity(bytes.len(), place)
             {
@@ -210,6 +224,7 @@ impl<'a> Loader<'a> {
         }
         for file in files {
             let file = folder.absolute(file);
+            self.variable_files.borrow_mut().push(file.clone());
             self.sources.borrow_mut().env_files.push(file.clone());
             if let Some(bytes) = self.file_set.file(&file, place, "", self.findings)
                 && self.has_capacity(bytes.len(), place)
@@ -258,6 +273,7 @@ impl<'a> Loader<'a> {
 
     fn document(&self, mut tree: Node, file: &str, context: &LoadContext<'_>) -> Node {
         if self.request.expands {
+            inputs::restore_templates(&mut tree, file, self.file_set);
             let mut budget = self.budget.get();
             for entry in tree.as_map_mut().into_iter().flatten() {
                 if !is_foreign_extension(&entry.key) {

@@ -260,6 +260,7 @@ impl ReleaseStep {
     fn needs(&self) -> ClusterVersion {
         let oldest = ClusterVersion::OLDEST_LIVE;
         match self {
+            Self::Commit(commit) if commit.inputs.is_some() => Feature::ReleaseInputs.level(),
             Self::Commit(commit) if commit.snapshot.is_some() => Feature::StackSnapshots.level(),
             Self::Commit(commit) if commit.skipped.is_empty() => {
                 commit.effects.iter().map(Op::needs).fold(oldest, Ord::max)

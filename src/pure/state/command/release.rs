@@ -64,6 +64,9 @@ pub struct ReleaseCommit {
     /// The ID of the stack snapshot that was taken just before it. From format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
+    /// The encoded [`swarmr_spec::release::ReleaseInputs`]. A rollback takes its target's. From format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<SecretPayload>,
 }
 
 /// The result of a deployment, or of its rollback.

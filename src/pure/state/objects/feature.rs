@@ -84,6 +84,9 @@ features! {
              runs](backups.md#cost)",
             nodes: "Those that back up volumes",
             until_then: "Only the volumes of one task share an instant, and each backup reads the whole volume.";
+        ReleaseInputs =>
+            "[A release keeps its variables and env files](shipping.md#changing-a-variable)",
+            until_then: "`stack set` is refused, and the web UI asks for the values.";
         /// A node writes the archive of a volume that is in use from a snapshot.
         ArchiveSnapshots;
         StackSnapshots =>

@@ -9,6 +9,7 @@ use swarmr_spec::file::FileKind;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ServiceId, ServiceSpec};
 
@@ -97,7 +98,7 @@ pub struct Release {
     /// The names of the networks that the specs refer to, by ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<String, String>,
-    /// The size of the source and the specs, which counts towards the cluster's limit.
+    /// The size of the source, the inputs and the specs, which counts towards the cluster's limit.
     pub bytes: u64,
     /// `None` while the tasks still decide it, which only happens to the newest release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -116,6 +117,9 @@ pub struct Release {
     /// The ID of the stack snapshot that was taken just before it. From format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
+    /// The encoded [`swarmr_spec::release::ReleaseInputs`]. Viewers have none. From format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<SecretPayload>,
 }
 
 /// A service as a release left it.
@@ -185,6 +189,18 @@ impl Release {
 impl StackHistory {
     pub fn last_success(&self) -> Option<&Arc<Release>> {
         self.releases.iter().rfind(|it| it.has_succeeded())
+    }
+
+    /// Returns the release whose specs the stack was last given, and has not returned from.
+    pub fn current(&self) -> Option<&Arc<Release>> {
+        let mut is_undone = false;
+        self.releases.iter().rfind(|release| {
+            // A rollback also undoes the releases that the failed one has superseded.
+            let status = release.outcome.as_ref().map(|it| it.status);
+            is_undone =
+                release.was_rolled_back || (is_undone && status == Some(ReleaseStatus::Superseded));
+            !is_undone
+        })
     }
 
     pub fn release(&self, number: u64) -> Option<&Arc<Release>> {

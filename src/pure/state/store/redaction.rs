@@ -1,5 +1,5 @@
 //! The state as viewers see it: without the values of variables, the configs of projects and the
-//! Compose files of releases. [`swarmr_spec::redact`] has the rules for single objects.
+//! Compose files and inputs of releases. [`swarmr_spec::redact`] has the rules for single objects.
 //!
 //! A redacted state is for reading and for dry runs. Nothing from it may be proposed.
 
@@ -173,6 +173,7 @@ impl RedactedSpecs {
     }
 
     fn redact_release(&mut self, release: &mut Release) {
+        release.inputs = None;
         for file in &mut Arc::make_mut(&mut release.source).files {
             file.content = REDACTED.to_owned();
         }

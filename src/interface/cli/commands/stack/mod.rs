@@ -17,6 +17,7 @@ pub(crate) mod rollback;
 pub(super) mod rotation;
 mod snapshot;
 pub(super) mod source;
+mod variables;
 mod volumes;
 
 use clap::{Args, Subcommand};
@@ -36,6 +37,8 @@ pub(crate) enum StackCommand {
     Diff(deploy::DiffArgs),
     /// Validate Compose files and print the merged result
     Config(source::ConfigArgs),
+    /// Change variables of a deployed stack, without its project
+    Set(variables::SetArgs),
     /// List the releases of a stack, or print the Compose files of one
     History(history::HistoryArgs),
     /// Return a stack to an earlier release, and remove the services that it did not have
@@ -86,6 +89,7 @@ impl StackCommand {
             Self::Config(_) | Self::Ls(_) => Vec::new(),
             Self::Deploy(args) => vec![&mut args.stack],
             Self::Diff(args) => vec![&mut args.stack],
+            Self::Set(args) => vec![&mut args.stack],
             Self::History(args) => vec![&mut args.stack],
             Self::Rollback(args) => vec![&mut args.stack],
             Self::Restore(args) => vec![&mut args.stack],
@@ -107,6 +111,7 @@ pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<
         StackCommand::Deploy(args) => deploy::run(context, *args).await,
         StackCommand::Diff(args) => deploy::diff(context, args).await,
         StackCommand::Config(args) => source::print(context, &args),
+        StackCommand::Set(args) => variables::run(context, &args).await,
         StackCommand::History(args) => history::run(context, args).await,
         StackCommand::Rollback(args) => rollback::run(context, args).await,
         StackCommand::Restore(args) => restore::run(context, args).await,

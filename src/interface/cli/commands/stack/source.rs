@@ -248,6 +248,7 @@ impl Source {
         if let Some(namespace) = context.scope.name() {
             stack.qualify(namespace, context.scope.shared_networks());
         }
+        stack.inputs = Some(self.load_with(&IgnoreWarnings, swarmr_compose::release_inputs)?);
         let kept = self.load_with(&IgnoreWarnings, swarmr_compose::release_source)?;
         Ok((stack, kept))
     }

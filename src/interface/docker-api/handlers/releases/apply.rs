@@ -20,7 +20,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::summary::{FEW_SUBJECTS, Summary};
 use swarmr_spec::{ConfigSpec, SecretSpec, ServiceSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
-use swarmr_state::{Op, Reply, State};
+use swarmr_state::{Feature, Op, Reply, State};
 
 use super::request::{DockerValidator, Request};
 use super::slots::{self, Findings, Survey};
@@ -46,18 +46,20 @@ pub(crate) async fn status(api: &Api, stack: &str) -> HandlerResult {
     let newest = state.newest_release(stack);
     reply::ok(&StackStatus {
         applies_releases: true,
+        keeps_inputs: state.supports(Feature::ReleaseInputs),
         maintenance: state.is_stack_in_maintenance(stack),
         newest: compute::in_place(|| newest.map(|it| wire::summary(&state, it, now))),
     })
 }
 
 pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> HandlerResult {
-    let request = Request::parse(&req.body)?;
+    let mut request = Request::parse(&req.body)?;
     if request.options.restore.is_some() {
         return Box::pin(restore::preview(api, stack, request)).await;
     }
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(unrestricted.clone());
+    request.expand(api, &state, &unrestricted, stack).await?;
     if request.rollback {
         let target = compute::in_place(|| rollback_target(api, &state, stack, &request))?;
         let problems = rollback_problems(api, &unrestricted, stack, target).await?;
@@ -91,6 +93,7 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
         ));
     }
     preview.pulling = findings.pulling;
+    request.add_remarks(&mut preview);
     match compute::run(|| api.check_release(&commit, &unrestricted)).await {
         // Only a caller who is allowed to mount a path may learn whether it exists.
         Ok(()) => {
@@ -133,15 +136,16 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
 
 pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> HandlerResult {
     api.authorize_stack(stack, &api.control.local_state())?;
-    let request = Request::parse(&req.body)?;
-    let options = &request.options;
-    if options.restore.is_some() {
+    let mut request = Request::parse(&req.body)?;
+    if request.options.restore.is_some() {
         return Err(ApiError::bad_request(format!(
             "invalid request: send one with Options.Restore to /swarmr/v1/stacks/{stack}/restore"
         )));
     }
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(unrestricted.clone());
+    request.expand(api, &state, &unrestricted, stack).await?;
+    let options = &request.options;
     check_turn(api, &state, stack, &request)?;
     let found = directories::locate(api, &state, &request).await;
     let findings = survey(api, &state, &unrestricted, stack, &request, true).await?;

@@ -8,17 +8,20 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarmr_api_types::NetworkCreate;
 use swarmr_api_types::release::ReleaseSpecs;
-use swarmr_api_types::release_plan::{ReleaseOptions, Rotation};
+use swarmr_api_types::release_plan::{ReleaseOptions, ReleasePlan, Rotation, VariableChange};
 use swarmr_control::admission::limits::CLUSTER;
-use swarmr_control::releases::{Deployment, FileEntry, Validator};
+use swarmr_control::compute;
+use swarmr_control::releases::{Deployment, FileEntry, Validator, change_variables};
 use swarmr_control::request::RequestError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request::MAX_BYTES;
 use swarmr_spec::json_size::JsonSize;
+use swarmr_spec::release::ReleaseInputs;
 use swarmr_spec::{Nanos, NetworkId, ServiceSpec};
-use swarmr_state::{Op, RegistryAuth};
+use swarmr_state::{Op, RegistryAuth, State};
 
 use crate::admit;
+use crate::context::Api;
 use crate::handlers::files::FileResource;
 use crate::handlers::networks;
 use crate::handlers::services::decode_login;
@@ -30,7 +33,11 @@ pub(super) struct Request {
     pub(super) stack: Option<RawStack>,
     pub(super) rollback: bool,
     pub(super) rotation: Option<Rotation>,
+    variables: Option<VariableChange>,
     pub(super) options: ReleaseOptions,
+    /// What the plan says about `variables`, once they have become `stack`.
+    #[serde(skip)]
+    remarks: ReleasePlan,
 }
 
 /// A `DesiredStack`.
@@ -47,6 +54,7 @@ pub(super) struct RawStack {
     pub(super) network_policies: Vec<Value>,
     pub(super) registry_auth: BTreeMap<String, String>,
     pub(super) source: Option<Value>,
+    inputs: Option<ReleaseInputs>,
 }
 
 /// The entry of an object that must exist.
@@ -74,10 +82,11 @@ impl Request {
             request.rollback,
             request.rotation.is_some(),
             options.restore.is_some() && request.stack.is_none() && !request.rollback,
+            request.variables.is_some(),
         ];
         let problem = match &request.stack {
             _ if kinds.into_iter().filter(|is_set| *is_set).count() != 1 => {
-                "expected either Stack or Rollback or Rotation"
+                "expected either Stack or Rollback or Rotation or Variables"
             }
             _ if options.timeout.is_some_and(|it| it < Nanos::ZERO) => {
                 "Options.Timeout must not be negative"
@@ -91,6 +100,35 @@ impl Request {
             None => return Ok(request),
         };
         Err(ApiError::bad_request(format!("invalid request: {problem}")))
+    }
+
+    /// Turns a change of variables into the deployment that makes it.
+    pub(super) async fn expand(
+        &mut self,
+        api: &Api,
+        state: &State,
+        unrestricted: &State,
+        stack: &str,
+    ) -> Result<(), ApiError> {
+        let Some(change) = self.variables.take() else {
+            return Ok(());
+        };
+        // Even a plan would let the caller test guesses of the values.
+        api.authorize_stack(stack, unrestricted)?;
+        let deployment = compute::dry_run(|| change_variables(state, stack, &change)).await?;
+        let desired = serde_json::to_value(&deployment.desired).and_then(serde_json::from_value);
+        let desired: RawStack =
+            desired.map_err(|error| ApiError::bad_request(format!("invalid release: {error}")))?;
+        desired.check_size()?;
+        self.stack = Some(desired);
+        self.remarks = deployment.remarks;
+        Ok(())
+    }
+
+    pub(super) fn add_remarks(&self, preview: &mut ReleasePlan) {
+        preview.warnings.extend_from_slice(&self.remarks.warnings);
+        preview.notes.extend_from_slice(&self.remarks.notes);
+        preview.new_images.clone_from(&self.remarks.new_images);
     }
 }
 
@@ -109,6 +147,7 @@ impl RawStack {
             configs: decode_files(&self.configs)?,
             disabled_services: self.disabled_services.clone(),
             sharing_services: self.sharing_services.clone(),
+            inputs: self.inputs.clone(),
             source: decode_all(self.source.as_slice())?
                 .pop()
                 .unwrap_or_default(),

@@ -61,7 +61,8 @@ pub(super) fn load(
             .iter()
             .map(|file| (file.path.as_str(), file.content.as_str())),
     );
-    let (again, _) = run_with_files(&request, |path| read(&kept, path), convert).unwrap();
+    let (mut again, _) = run_with_files(&request, |path| read(&kept, path), convert).unwrap();
+    again.inputs.clone_from(&stack.inputs);
     assert_eq!(again, stack, "{:?}", source.files);
     Ok((stack, render_findings(&warnings)))
 }

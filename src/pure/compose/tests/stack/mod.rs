@@ -6,6 +6,7 @@ mod compatibility;
 mod corpus;
 mod exposure;
 mod forms;
+mod inputs;
 mod malformed;
 mod merging;
 mod mounts;

@@ -136,6 +136,7 @@ impl Cluster {
                 .then_some(Nanos::from_secs(60)),
             is_rotation: false,
             snapshot: None,
+            inputs: None,
         };
         self.history += &format!("release at index {}: {stack:?}\n", state.index());
         let next = state.simulate_release(&commit, &mut |_, _| Ok::<_, Rejected>(()));

@@ -84,6 +84,7 @@ fn release(world: &mut World, words: &str, behaviour: Image, is_running: bool) -
         timeout: None,
         is_rotation: false,
         snapshot: None,
+        inputs: None,
     };
     let reply = world.propose(ReleaseStep::Commit(commit).into());
     assert!(matches!(reply, Reply::Written { .. }), "{reply:?}");

@@ -123,7 +123,7 @@ impl State {
             is_rotation: commit.is_rotation,
             snapshot: commit.snapshot.clone(),
             progress: Some(Arc::new(progress)),
-            ..next.capture_release(stack, commit.origin.clone())?
+            ..next.capture_release(stack, commit.origin.clone(), commit.inputs.clone())?
         };
         let stays = |object| !commit.removals.contains(&object);
         release

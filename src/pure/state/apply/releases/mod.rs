@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use swarmr_spec::Timestamp;
 use swarmr_spec::json_size::JsonSize;
-use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::service::{Labels, STACK_LABEL};
 
 use super::Applied;
@@ -78,10 +78,15 @@ impl State {
                 problem: format!("stack {stack} has no services"),
             });
         }
-        self.capture_release(stack, origin)
+        self.capture_release(stack, origin, None)
     }
 
-    fn capture_release(&self, stack: &str, origin: ReleaseOrigin) -> Result<Release, Rejected> {
+    fn capture_release(
+        &self,
+        stack: &str,
+        origin: ReleaseOrigin,
+        inputs: Option<SecretPayload>,
+    ) -> Result<Release, Rejected> {
         let services = self.stack_services(stack).map(|service| ReleasedService {
             has_completed: false,
             id: service.id,
@@ -89,12 +94,14 @@ impl State {
             spec: service.spec.clone(),
         });
         let services: Vec<ReleasedService> = services.collect();
-        let (source, rollback_to): (Arc<ReleaseSource>, _) = match origin {
-            ReleaseOrigin::Deploy(source) => (source, None),
+        let (source, inputs, rollback_to) = match origin {
+            ReleaseOrigin::Deploy(source) => (source, inputs, None),
             ReleaseOrigin::Rollback { to } => {
-                (self.require_release(stack, to)?.source.clone(), Some(to))
+                let target = self.require_release(stack, to)?;
+                (target.source.clone(), target.inputs.clone(), Some(to))
             }
         };
+        let input_bytes = inputs.as_ref().map_or(0, |it| it.expose().len());
         let namespace = self.namespace_of(&format!("{stack}_"));
         let belongs = |name: &str, labels: &Labels| {
             has_stack_label(labels, stack) && self.namespace_of(name) == namespace
@@ -127,13 +134,14 @@ impl State {
             selector_services,
             network_policies,
             networks,
-            bytes: (spec_bytes + other_bytes) as u64,
+            bytes: (spec_bytes + other_bytes + input_bytes) as u64,
             outcome: None,
             progress: None,
             failure: None,
             was_rolled_back: false,
             is_rotation: false,
             snapshot: None,
+            inputs,
         })
     }
 

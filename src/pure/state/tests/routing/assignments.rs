@@ -395,6 +395,7 @@ fn begin_release(log: &mut Log, effects: Vec<Op>, removals: Vec<StackObject>) {
         timeout: None,
         is_rotation: false,
         snapshot: None,
+        inputs: None,
     };
     accepted(log.apply(ReleaseStep::Commit(commit).into()));
 }

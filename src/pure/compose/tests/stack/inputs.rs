@@ -1,0 +1,200 @@
+//! The inputs that a release keeps, and changes of its variables.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use swarmr_compose::{
+    Content, Deployed, KeptProject, Request, Stack, convert, release_inputs, release_source,
+};
+
+use super::application::application;
+use super::{render_findings, request, run_with_files};
+
+const FILE: &str = "\
+services:
+  web:
+    image: web:1
+    build: {context: ., secrets: [token]}
+    env_file: web.env
+    environment: {NAME: '${A}-${B}', URL: '${URL}'}
+    secrets: [login]
+secrets:
+  login: {content: 'user:${PW}'}
+  token: {environment: TOKEN}
+";
+const FILES: [(&str, &str); 3] = [
+    ("c.yml", FILE),
+    (
+        ".env",
+        "A=x-y\nPW=overridden\nPW=one\nURL=\"db://$PW\n@db\"\nUNUSED=private\n",
+    ),
+    ("web.env", "# Logging.\nexport LEVEL=info\nCOPY=$LEVEL\n"),
+];
+
+fn reader<'a>(files: &'a [(&str, &str)]) -> impl Fn(&str) -> Content + 'a {
+    move |path| {
+        let name = path.trim_start_matches("/app/");
+        let file = files.iter().find(|(other, _)| *other == name);
+        file.map_or(Content::Missing, |(_, text)| {
+            Content::Bytes(text.as_bytes().to_vec())
+        })
+    }
+}
+
+fn released(project: KeptProject, stack: Stack) -> (KeptProject, Deployed) {
+    let deployed = Deployed {
+        files: project.files(),
+        variables: Some(project.request().environment),
+        services: stack.services,
+        ..Deployed::default()
+    };
+    (project, deployed)
+}
+
+fn deploy(request: &Request, files: &[(&str, &str)]) -> Option<(KeptProject, Deployed)> {
+    let (stack, _) = run_with_files(request, reader(files), convert).ok()?;
+    let (inputs, _) = run_with_files(request, reader(files), release_inputs).ok()?;
+    let (source, _) = run_with_files(request, reader(files), release_source).ok()?;
+    let name = "s".to_owned();
+    Some(released(
+        KeptProject {
+            name,
+            source,
+            inputs,
+        },
+        stack,
+    ))
+}
+
+fn shop() -> (KeptProject, Deployed) {
+    let shell = [("B", "z"), ("TOKEN", "private"), ("OTHER", "private")];
+    deploy(&request(&["c.yml"], &shell), &FILES).unwrap()
+}
+
+fn change(
+    (project, deployed): &(KeptProject, Deployed),
+    name: &str,
+    value: Option<&str>,
+) -> Result<Stack, String> {
+    let mut project = project.clone();
+    project.set(&BTreeMap::from([(
+        name.to_owned(),
+        value.map(str::to_owned),
+    )]))?;
+    let converted = project.convert(deployed);
+    Ok(converted.map_err(|it| render_findings(&it))?.0.stack)
+}
+
+fn environment(stack: &Stack, index: usize) -> String {
+    stack.services[index]
+        .task_template
+        .container_spec
+        .env
+        .join(" ")
+}
+
+#[test]
+fn only_what_was_used_is_kept() {
+    let (project, _) = shop();
+    let stored = serde_json::to_string(&project.inputs).unwrap();
+    assert!(
+        !stored.contains("private") && !stored.contains("overridden"),
+        "{stored}"
+    );
+    let variables = project.variables();
+    assert_eq!(
+        Vec::from_iter(variables.keys()),
+        ["A", "B", "COPY", "LEVEL", "PW", "URL"]
+    );
+    assert!(variables["PW"].is_secret && !variables["A"].is_secret);
+}
+
+#[test]
+fn a_change_reaches_everything_that_is_made_of_the_variable() {
+    let shop = shop();
+    let stack = change(&shop, "B", Some("prod")).unwrap();
+    assert_eq!(
+        environment(&stack, 0),
+        "COPY=info LEVEL=info NAME=x-y-prod URL=db://one\n@db"
+    );
+    assert!(stack.secrets.iter().all(|it| it.external));
+
+    let stack = change(&shop, "PW", Some("t'w$o")).unwrap();
+    assert!(environment(&stack, 0).ends_with("URL=db://t'w$o\n@db"));
+    let login = stack
+        .secrets
+        .iter()
+        .find(|it| it.name == "s_login")
+        .unwrap();
+    assert_eq!(login.data.as_ref().unwrap().0, "user:t'w$o");
+
+    let stack = change(&shop, "LEVEL", Some("a #b")).unwrap();
+    assert!(environment(&stack, 0).starts_with("COPY=a #b LEVEL=a #b "));
+    let stack = change(&shop, "LEVEL", None).unwrap();
+    assert!(environment(&stack, 0).starts_with("COPY= NAME="));
+
+    for (name, expected) in [
+        ("LEVLE", "no file of stack s"),
+        ("A B", "invalid variable name"),
+    ] {
+        let error = change(&shop, name, Some("1")).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_new_service_gets_the_kept_env_file() {
+    let (mut project, deployed) = shop();
+    let file = &mut project.source.files[0].content;
+    *file = file.replace(
+        "services:\n",
+        "services:\n  worker: {image: 'web:2', env_file: web.env}\n",
+    );
+    let stack = project.convert(&deployed).unwrap().0.stack;
+    let worker = stack.services.iter().position(|it| it.name == "s_worker");
+    assert_eq!(environment(&stack, worker.unwrap()), "COPY=info LEVEL=info");
+}
+
+#[test]
+fn a_setting_that_was_derived_from_the_old_value_refuses_the_change() {
+    let file =
+        "services: {db: {image: 'postgres:17', ports: ['${PORT}:5432'], environment: [LEVEL]}}";
+    let request = request(&["c.yml"], &[("PORT", "5432"), ("LEVEL", "info")]);
+    let application = application(Vec::new());
+    let loaded = run_with_files(&request, reader(&[("c.yml", file)]), |request, files| {
+        application.convert(request, files)
+    });
+    let ((mut stack, source), _) = loaded.unwrap();
+    let (name, inputs) = ("s".to_owned(), stack.inputs.take().unwrap());
+    let database = released(
+        KeptProject {
+            name,
+            source,
+            inputs,
+        },
+        stack,
+    );
+    let error = change(&database, "PORT", Some("5433")).unwrap_err();
+    assert!(
+        error.contains("services.db.ports") && error.contains("old value"),
+        "{error}"
+    );
+    let stack = change(&database, "LEVEL", Some("warn")).unwrap();
+    assert_eq!(environment(&stack, 0), "LEVEL=warn");
+}
+
+proptest! {
+    #[test]
+    fn kept_inputs_give_the_same_services(
+        lines in prop::collection::vec("(export )?[A-C](=(x|\\$[A-C]|'\\$A\n'|\"y\\$B\"( C=z)?))?\n", 0..8),
+        split in 0_usize..8,
+    ) {
+        let file = "services: {web: {image: web, env_file: web.env, command: ['a$A']}}";
+        let (own, of_service) = lines.split_at(split.min(lines.len()));
+        let (own, of_service) = (own.concat(), of_service.concat());
+        let files = [("c.yml", file), (".env", own.as_str()), ("web.env", of_service.as_str())];
+        let (project, deployed) = deploy(&request(&["c.yml"], &[("B", "shell")]), &files).unwrap();
+        let stack = project.convert(&deployed).unwrap().0.stack;
+        prop_assert_eq!(stack.services, deployed.services);
+    }
+}

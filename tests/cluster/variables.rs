@@ -1,0 +1,208 @@
+//! Changes the variables of deployed projects, with the CLI and with the web UI.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use swarmr_api_types::uri::encode;
+use tempfile::TempDir;
+use testhosts::{LocalNode, Output, eventually};
+
+use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
+use super::project_commands::in_project;
+use super::users::{Browser, Page};
+
+const FORM: &str = "/page/stacks/deploy";
+const FILE: &str = "\
+services:
+  web:
+    build: app
+    env_file: web.env
+    environment: {NAME: '${A}-${B}'}
+    secrets: [key, login]
+    volumes: ['./app.conf:/etc/app.conf:ro']
+    deploy: {update_config: {monitor: 1s}}
+  worker:
+    image: worker:1
+    post_start: [{command: ['${HOOK}']}]
+    deploy: {update_config: {monitor: 1s}}
+secrets:
+  key: {environment: KEY}
+  login: {content: 'user:${PW}'}
+";
+
+fn project(node: &LocalNode, name: &str) -> Result<TempDir> {
+    let folder = tempfile::tempdir()?;
+    fs::create_dir(folder.path().join("app"))?;
+    for (file, content) in [
+        ("compose.yaml", format!("name: {name}\n{FILE}").as_str()),
+        ("app/Dockerfile", "FROM base\n"),
+        ("app.conf", "shipped"),
+        (".env", "A=x-y\nB=z\nKEY=first\nPW=one\nHOOK=true\n"),
+        ("web.env", "LEVEL=info\n"),
+    ] {
+        fs::write(folder.path().join(file), content)?;
+    }
+    in_project(node, folder.path(), "deploy --resolve-image never")?.ok()?;
+    Ok(folder)
+}
+
+fn container(node: &LocalNode, service: &str) -> Result<Value> {
+    let service = node.api().get(&format!("/services/{service}"))?;
+    Ok(service["Spec"]["TaskTemplate"]["ContainerSpec"].clone())
+}
+
+/// Returns the verdicts and what the services have, without the stack's name, once no release runs.
+fn outcome(node: &LocalNode, stack: &str) -> Result<String> {
+    let releases = eventually("the release has finished", WAIT_LIMIT, || {
+        let releases = list(&node.api(), &format!("/swarmr/v1/stacks/{stack}/releases"))?;
+        ensure!(releases[0]["InProgress"] == false, "{}", releases[0]);
+        Ok(releases)
+    })?;
+    let verdicts = releases
+        .iter()
+        .map(|it| json!([it["Status"], it["Rollback"]]));
+    let web = container(node, &format!("{stack}_web"))?;
+    let secrets = web["Secrets"].as_array().into_iter().flatten();
+    let secrets = secrets.map(|it| text(it, "/SecretName"));
+    let outcome = json!([
+        Vec::from_iter(verdicts),
+        web["Env"],
+        Vec::from_iter(secrets.filter(|name| name.contains("_key") || name.contains("_login"))),
+    ]);
+    Ok(outcome.to_string().replace(stack, "STACK"))
+}
+
+/// Submits the form of `page` with its hidden fields and `fields`.
+fn submit(browser: &Browser, page: &Page, fields: &str) -> Result<Page> {
+    let mut form = fields.to_owned();
+    for name in [
+        "token",
+        "key",
+        "stack",
+        "release",
+        "after",
+        "only",
+        "previewed",
+    ] {
+        if let Ok(value) = page.between(&format!("name=\"{name}\" value=\""), "\"") {
+            form = format!("{form}&{name}={}", encode(value));
+        }
+    }
+    browser.send("POST", FORM, &form)
+}
+
+/// Returns the preview, which it has also confirmed if it could.
+fn set_in_browser(browser: &Browser, stack: &str, assignments: &[&str]) -> Result<Page> {
+    let form = browser
+        .get(&format!("{FORM}?stack={stack}&only=variables"))?
+        .expect(200)?;
+    let fields = format!("variables={}", encode(&assignments.join("\n")));
+    let preview = submit(browser, &form, &format!("{fields}&do=plan"))?;
+    if preview.0.contains("value=\"deploy\"") {
+        submit(browser, &preview, &format!("{fields}&do=deploy"))?.expect(303)?;
+    }
+    Ok(preview)
+}
+
+fn set_in_shell(node: &LocalNode, stack: &str, arguments: &[&str]) -> Result<Output> {
+    node.swarmr(&[&["stack", "set", stack][..], arguments].concat())
+}
+
+#[test]
+fn extended_the_cli_and_the_web_ui_change_variables_alike() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    for name in ["left", "right"] {
+        project(node, name)?.close()?;
+    }
+    let browser = Browser::of_operator(node)?;
+    for (assignments, works, expected) in [
+        (
+            &["B=prod", "LEVEL=debug"][..],
+            true,
+            r#"["LEVEL=debug","NAME=x-y-prod"]"#,
+        ),
+        (&["PW=two"][..], true, "STACK_login.2"),
+        (
+            &["B=lost", "HOOK=false"][..],
+            false,
+            r#"[[["failed","completed"]"#,
+        ),
+        // The failed release's values are gone with it.
+        (&["A=a"][..], true, "NAME=a-prod"),
+    ] {
+        let output = set_in_shell(node, "left", assignments)?;
+        assert_eq!(output.code == Some(0), works, "{}", output.stderr);
+        set_in_browser(&browser, "right", assignments)?.expect(200)?;
+        let left = outcome(node, "left")?;
+        assert_eq!(left, outcome(node, "right")?);
+        assert!(left.contains(expected), "{left}");
+    }
+
+    let before = outcome(node, "left")?;
+    let output = set_in_shell(node, "left", &["LEVLE=warn"])?;
+    let page = set_in_browser(&browser, "right", &["LEVLE=warn"])?.expect(400)?;
+    assert_ne!(output.code, Some(0));
+    for message in [&output.stderr, &page.0] {
+        assert!(
+            message.contains("uses or sets the variable LEVLE"),
+            "{message}"
+        );
+    }
+    for stack in ["left", "right"] {
+        assert_eq!(outcome(node, stack)?, before);
+    }
+
+    let form = browser
+        .get(&format!("{FORM}?stack=right&release=4"))?
+        .expect(200)?;
+    for shown in [
+        "This release has failed.",
+        "The stack runs release 5.",
+        "placeholder=\"lost\"",
+    ] {
+        assert!(form.0.contains(shown), "{}", form.0);
+    }
+    Ok(())
+}
+
+#[test]
+fn extended_a_change_keeps_the_rest_and_lasts_until_the_next_deployment() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = project(node, "shop")?;
+    fs::write(folder.path().join("rotated"), "second")?;
+    in_project(node, folder.path(), "secret update key rotated")?.ok()?;
+    let mut expected = container(node, "shop_web")?;
+
+    let plan = run(node, "stack set shop --dry-run B=prod");
+    assert_eq!(
+        plan.trim_end(),
+        "~ variable B\n~ service shop_web: env NAME"
+    );
+    assert_eq!(container(node, "shop_web")?, expected);
+    run(node, "stack set shop B=prod");
+    expected["Env"] = json!(["LEVEL=info", "NAME=x-y-prod"]);
+    assert_eq!(container(node, "shop_web")?, expected);
+
+    run(node, "stack set shop A=a --unset LEVEL");
+    assert_eq!(container(node, "shop_web")?["Env"], json!(["NAME=a-prod"]));
+    run(node, "stack rollback --to 3 shop");
+    run(node, "stack set shop LEVEL=warn");
+    let environment = json!(["LEVEL=warn", "NAME=x-y-prod"]);
+    assert_eq!(container(node, "shop_web")?["Env"], environment);
+
+    fs::write(folder.path().join("web.env"), "LEVEL=warn\n")?;
+    let next = in_project(node, folder.path(), "deploy --resolve-image never")?;
+    let warnings = next.stderr.clone();
+    next.ok()?;
+    assert!(
+        warnings.contains("variable B was changed in the cluster"),
+        "{warnings}"
+    );
+    assert!(!warnings.contains("variable LEVEL was"), "{warnings}");
+    let environment = json!(["LEVEL=warn", "NAME=x-y-z"]);
+    assert_eq!(container(node, "shop_web")?["Env"], environment);
+    Ok(())
+}
