@@ -172,7 +172,9 @@ impl SourceFlags {
                     return Ok(None);
                 };
                 request.files.push(file.clone());
-            } else {
+            } else if current_dir.of_file(&request.files[0]).path != folder.path {
+                // The loader reads the `.env` beside that file. Where it is this one, a release keeps the
+                // assignments instead of their results.
                 request.environment = variables;
             }
         }
