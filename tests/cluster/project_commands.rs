@@ -12,7 +12,7 @@ use testhosts::{LocalNode, Output, eventually};
 
 use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
 
-pub(super) fn in_project(node: &LocalNode, folder: &Path, line: &str) -> Result<Output> {
+pub(crate) fn in_project(node: &LocalNode, folder: &Path, line: &str) -> Result<Output> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
     command
         .current_dir(folder)

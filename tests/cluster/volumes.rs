@@ -47,7 +47,7 @@ pub(super) fn database_on(local: &Local, home: usize) -> Value {
 }
 
 /// A manager and a worker that messages can tell apart.
-pub(super) fn two_named_nodes() -> Local {
+pub(crate) fn two_named_nodes() -> Local {
     let local = cluster(1, 2).unwrap();
     for node in [&local[0], &local[1]] {
         node.restart_with_own_hostname().unwrap();

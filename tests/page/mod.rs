@@ -12,6 +12,7 @@ mod files;
 mod forms;
 mod logs;
 pub(crate) mod objects;
+mod parity;
 mod pods;
 mod releases;
 mod rendering;

@@ -11,7 +11,7 @@ pub(crate) mod locate;
 pub mod moves;
 mod policies;
 pub mod shared_backup;
-pub(crate) mod siblings;
+pub mod siblings;
 pub mod stored_snapshots;
 pub mod transfer;
 pub(crate) mod users;

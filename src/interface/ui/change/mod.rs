@@ -126,7 +126,7 @@ pub(crate) fn from_path(
         }
         "nodes" => {
             let node = state.find_node(name)?;
-            NodeChange::parse(path_segment).map(|change| change.plan(node, params))
+            NodeChange::parse(path_segment).map(|change| change.plan(node))
         }
         "volumes" => volume::plan(state, find_volume(state, name)?, path_segment, params)?,
         "stacks" => Maintenance::parse(path_segment).map(|change| change.plan(name)),

@@ -2,7 +2,6 @@
 
 use hyper::Method;
 use swarmr_client::api;
-use swarmr_http_server::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Availability, Role};
 use swarmr_state::{Named as _, Node, State};
@@ -93,8 +92,9 @@ impl NodeChange {
         }
     }
 
-    /// Builds the update for a node, conditional on the version that the user saw.
-    pub(crate) fn plan(self, node: &Node, params: &Query) -> PendingChange {
+    /// Builds the update for a node as it is now. Its version also changes with its status, so that of the
+    /// preview would refuse it needlessly.
+    pub(crate) fn plan(self, node: &Node) -> PendingChange {
         let name = node.name_text();
         let id = node.id.to_string();
         let (title, effect) = match self {
@@ -119,8 +119,7 @@ impl NodeChange {
                 "The node will leave the Raft quorum and delete its copy of the cluster state.".to_owned(),
             ),
         };
-        let version = params.get("version").map(str::to_owned);
-        let version = version.unwrap_or_else(|| node.meta.version.to_string());
+        let version = node.meta.version.to_string();
         let mut spec = node.spec.clone();
         (spec.availability, spec.role) = self.after(node);
         let back = path(&["nodes", &id]);
@@ -131,7 +130,7 @@ impl NodeChange {
             target: api::nodes::update(&id).version(&version).target(),
             body: serde_json::to_vec(&spec).unwrap_or_default(),
             dry_run: None,
-            params: vec![("version", version)],
+            params: Vec::new(),
             choice: None,
             after: match self {
                 Self::Drain => After::Drain(id),

@@ -7,6 +7,7 @@ use swarmr_api_types::operation::{OperationCreate, VolumeFailover};
 use swarmr_api_types::protection::BackupRestore;
 use swarmr_api_types::volume;
 use swarmr_client::api;
+use swarmr_control::volumes::siblings::mixed_times;
 use swarmr_http_server::{Body, InProcessClient, Query, Refusal, UiRequest};
 use swarmr_state::State;
 
@@ -63,6 +64,7 @@ pub(crate) async fn restore(
         node: param("node"),
         stop: true,
         force: true,
+        only: params.loose_flag("only"),
         ..BackupRestore::default()
     };
     if backup.id.is_empty() {
@@ -79,7 +81,14 @@ pub(crate) async fn restore(
     if ui_request.method == hyper::Method::POST {
         return apply(ui_user, ui_request, plan).await;
     }
-    let effect = describe_restore(&ui_user.api_client, name, &backup).await;
+    let mut effect = describe_restore(&ui_user.api_client, name, &backup).await;
+    // The API refuses such a restore unless the user has been told.
+    if let Some(problem) = mixed_times(&ui_user.api_client.state(), name, |it| it == name) {
+        plan.title = format!("Restore only volume {name}");
+        plan.params.push(("only", "1".to_owned()));
+        effect = effect
+            .map(|it| format!("{it} Warning: {problem}. The stack's page restores all of them."));
+    }
     preview(ui_user, plan, effect)
 }
 

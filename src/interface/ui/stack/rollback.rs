@@ -3,7 +3,7 @@
 use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError};
+use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError, older_secrets_warning};
 use swarmr_http_server::{Body, Query, Refusal};
 
 use super::progress::{ProgressLog, Run, carry_out, outdated_preview};
@@ -45,7 +45,7 @@ pub(crate) async fn respond(
     };
     let can_apply = is_planned && !is_confirmed && has_changes;
     let body = html! {
-        p { "The stack's services return to their specs in that release. The data in volumes does not change." }
+        p { "The stack's services return to their specs in that release. The data in volumes does not change; to take it back too, restore a snapshot from the timeline." }
         section.card aria-labelledby="changes-heading" {
             h2 #changes-heading { @if is_confirmed { "Result of the rollback" } @else { "Planned changes" } }
             @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
@@ -87,7 +87,13 @@ async fn run(
         rollback_to: Some(to),
         ..ReleaseOptions::default()
     };
-    let result = match Plan::rollback(&client, stack, &options).await {
+    let planned = async {
+        let mut plan = Plan::rollback(&client, stack, &options).await?;
+        let warning = older_secrets_warning(&client, stack, to).await?;
+        plan.preview.warnings.extend(warning);
+        Ok::<_, RollbackError>(plan)
+    };
+    let result = match planned.await {
         Ok(plan) => carry_out(&plan, &client, form, &mut change_log).await,
         Err(error) => Err(refusal(error)),
     };

@@ -1,16 +1,11 @@
 //! `swarmr stack rollback` and `swarmr rollback`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_api_types::stack_restore::RestoreOptions;
-use swarmr_client::api;
-use swarmr_client::deploy::{DeployMode, Plan, RollbackError, label_of, stack_services};
-use swarmr_compose::application::is_credential_name;
-use swarmr_compose::{StackFile, stack_name};
-use swarmr_spec::file::{FileKind, SHIPPED_LABEL};
-use swarmr_spec::{Nanos, ServiceSpec, parse};
+use swarmr_client::deploy::{DeployMode, Plan, RollbackError, older_secrets_warning};
+use swarmr_compose::stack_name;
+use swarmr_spec::{Nanos, parse};
 
 use super::release::ReleaseCommand;
 use crate::commands::project::ProjectArgs;
@@ -107,85 +102,6 @@ enum OnMismatch {
     Refuse,
 }
 
-/// Returns the secrets of a release, and its variables with credentials, that the stack has since replaced.
-async fn older_secrets(
-    context: &Context,
-    stack: &str,
-    release: u64,
-) -> Result<Vec<String>, Failure> {
-    let target = context.client.stack_release(stack, release).await?;
-    let services = stack_services(&context.client, stack).await?;
-    let secrets = |spec: &ServiceSpec| {
-        Vec::from_iter(
-            spec.files()
-                .filter(|file| file.kind == FileKind::Secret)
-                .map(|file| file.name),
-        )
-    };
-    let base = |name: &str| match name.rsplit_once('.') {
-        Some((base, _)) if StackFile::generation(name, base).is_some() => base.to_owned(),
-        _ => name.to_owned(),
-    };
-    let current = Vec::from_iter(services.iter().flat_map(|service| secrets(&service.spec)));
-    let mut older = BTreeSet::from_iter(
-        target
-            .specs
-            .iter()
-            .flat_map(|specs| &specs.services)
-            .flat_map(secrets),
-    );
-    older.retain(|name| {
-        !current.contains(name) && current.iter().any(|other| base(other) == base(name))
-    });
-    if !older.is_empty() {
-        // A shipped file belongs to the code of its release.
-        let request = api::secrets::list().filters(&[label_of(stack)]);
-        for secret in context.call(request).await? {
-            if secret.spec.labels.contains_key(SHIPPED_LABEL) {
-                older.retain(|name| base(name) != base(&secret.spec.name));
-            }
-        }
-    }
-    for spec in target.specs.iter().flat_map(|specs| &specs.services) {
-        if let Some(service) = services.iter().find(|it| it.spec.name == spec.name) {
-            let current = credentials(&service.spec);
-            for (key @ (_, variable), value) in credentials(spec) {
-                if current.get(&key).is_some_and(|other| *other != value) {
-                    older.insert(variable.to_owned());
-                }
-            }
-        }
-    }
-    Ok(Vec::from_iter(older))
-}
-
-/// Returns the credentials in a service's variables, by the names of the container and the variable.
-fn credentials(spec: &ServiceSpec) -> BTreeMap<(&str, &str), &str> {
-    let mut found = BTreeMap::new();
-    for container in spec.containers() {
-        let variables = container.spec.env.iter();
-        for (name, value) in variables.filter_map(|it| it.split_once('=')) {
-            if let Some(credential) = credential(name, value) {
-                found.insert((container.name, name), credential);
-            }
-        }
-    }
-    found
-}
-
-/// Returns the password of a URL, or a value whose name suggests a credential.
-fn credential<'a>(name: &str, value: &'a str) -> Option<&'a str> {
-    if let Some((_, rest)) = value.split_once("://") {
-        let (user, _) = rest.split_once('@')?;
-        return user.split_once(':').map(|(_, password)| password);
-    }
-    // Settings such as `TOKEN_LIFETIME` and `AUTH_ENABLED` have such names too.
-    let is_setting = value.is_empty()
-        || value.parse::<u32>().is_ok()
-        || value.to_ascii_lowercase().parse::<bool>().is_ok();
-    (is_credential_name(name) && !is_setting).then_some(value)
-}
-
 async fn roll_back(
     context: &Context,
     stack: &str,
@@ -222,9 +138,7 @@ async fn roll_back(
         let Some(to) = plan.preview.rollback_to else {
             return Ok(plan);
         };
-        let older = older_secrets(context, stack, to).await?.join(", ");
-        if !older.is_empty() {
-            let message = format!("release {to} has other values for these secrets: {older}");
+        if let Some(message) = older_secrets_warning(client, stack, to).await? {
             if on_mismatch == OnMismatch::Refuse {
                 return Err(Failure::new(Exit::Denied, message).next(format!(
                     "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
