@@ -9,6 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use testhosts::Host;
+
+const LOGS: &[&str] = &["browser", "performance"];
 
 /// One browser window, which closes when this is dropped.
 pub(crate) struct Browser {
@@ -27,13 +30,23 @@ impl Deref for Browser {
 
 impl Browser {
     pub(crate) fn open() -> Result<Self> {
-        let prepare = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/page/prepare");
-        let prepared = Command::new(prepare).stderr(Stdio::inherit()).output()?;
-        ensure!(prepared.status.success(), "{prepare} failed");
-        let axe = String::from_utf8(prepared.stdout)?;
-        Ok(Self {
-            window: testhosts::Browser::open(&["browser", "performance"])?,
-            axe: fs::read_to_string(axe.trim())?,
+        let axe = prepare()?;
+        let window = testhosts::Browser::open(LOGS)?;
+        Ok(Self { window, axe })
+    }
+
+    /// Runs `work` with a browser in a test host's network, for which names under `.test` are that
+    /// host. `client` is the directory of a certificate for it to present.
+    pub(crate) fn on_host(
+        host: &Host,
+        client: Option<&Path>,
+        work: impl FnOnce(&Self) -> Result<()> + Send,
+    ) -> Result<()> {
+        let axe = prepare()?;
+        let address = host.address();
+        host.inside(move || {
+            let window = testhosts::Browser::open_with(LOGS, address, client)?;
+            work(&Self { window, axe })
         })
     }
 
@@ -59,4 +72,13 @@ impl Browser {
         let found = found.as_array().context("no answer of axe-core")?;
         Ok(found.iter().map(Value::to_string).collect())
     }
+}
+
+/// Installs what is missing, and returns the source of axe-core.
+fn prepare() -> Result<String> {
+    let prepare = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/page/prepare");
+    let prepared = Command::new(prepare).stderr(Stdio::inherit()).output()?;
+    ensure!(prepared.status.success(), "{prepare} failed");
+    let axe = String::from_utf8(prepared.stdout)?;
+    Ok(fs::read_to_string(axe.trim())?)
 }

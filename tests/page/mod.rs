@@ -14,10 +14,12 @@ mod logs;
 pub(crate) mod objects;
 mod parity;
 mod pods;
+mod previews;
 mod releases;
 mod rendering;
 pub(crate) mod routes;
 pub(crate) mod shell;
+mod statements;
 pub(crate) mod ui_client;
 mod volumes;
 
@@ -73,6 +75,7 @@ fn views(server: &Server, task: TaskId) -> Vec<String> {
     let mut views: Vec<String> = [
         "/page",
         "/page/access",
+        "/page/backups",
         "/page/events",
         "/page/files",
         "/page/find?q=e",

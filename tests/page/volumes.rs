@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use hyper::Request;
 use serde_json::json;
 use swarmr_spec::NodeId;
 use swarmr_state::Op;
@@ -11,7 +12,7 @@ use swarmr_state::objects::volume::{
 };
 use testhosts::Local;
 
-use super::ui_client::{UiClient, assert_shows, text};
+use super::ui_client::{UiClient, assert_shows, read_stream_until, text};
 use super::upgrade;
 use crate::api::harness::{Recorded, Server};
 use crate::api::protection::Protected;
@@ -139,6 +140,22 @@ async fn the_ages_and_errors_of_backups_and_replicas_are_shown() {
     ];
     assert_shows(&page, &replicas);
     assert_shows(&page, &["to=offsite", "3 hours ago", "the bucket is gone"]);
+}
+
+#[tokio::test]
+async fn backups_and_their_failures_are_events() {
+    let cluster = Protected::start();
+    let viewer = UiClient::with_role(&cluster.server, "viewer").await;
+    cluster
+        .update(json!({"Backup": "to=offsite"}))
+        .await
+        .expect(200);
+    let feed = Request::get("/page/feed?of=%2Fpage%2Fevents%3Fkind%3Dbackup");
+    let mut feed = viewer.open(feed, "").await;
+    cluster.back_up(0, None).await;
+    read_stream_until(&mut feed, "finish: on eco2").await;
+    cluster.back_up(0, Some("the bucket is gone")).await;
+    read_stream_until(&mut feed, "the bucket is gone").await;
 }
 
 #[tokio::test]

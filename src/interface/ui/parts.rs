@@ -413,3 +413,14 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {noun}{plural}")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_has_its_commands_as_code() {
+        assert_eq!(message(&"run `a <b>`.").0, "run <code>a &lt;b&gt;</code>.");
+        assert_eq!(message(&"one ` only").0, "one ` only");
+    }
+}

@@ -1,7 +1,8 @@
 //! A headless browser, driven through the WebDriver protocol (JSON over HTTP).
 
 use std::io::{BufRead as _, BufReader};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
@@ -42,13 +43,27 @@ impl Browser {
     /// Opens a window with a fresh profile. `logs` names the logs to record, which slows each page
     /// down: `browser` for [`Self::console_errors`], and `performance` for [`Self::requested_urls`].
     pub fn open(logs: &[&str]) -> Result<Self> {
-        let driver = Driver::start()?;
+        Self::open_with(logs, Ipv4Addr::LOCALHOST, None)
+    }
+
+    /// Like [`Self::open`]. Names under `.test` resolve to `test_names`. The browser presents the
+    /// certificate in `client`, a directory from `swarmr client create`, to every server that asks.
+    pub fn open_with(logs: &[&str], test_names: Ipv4Addr, client: Option<&Path>) -> Result<Self> {
         let profile = tempfile::tempdir()?;
+        if let Some(client) = client {
+            import_certificate(client, profile.path())?;
+        }
+        let driver = Driver::start(client.map(|_| profile.path()))?;
         let folder = format!("--user-data-dir={}", profile.path().display());
-        let options = json!({"args": [
-            "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
-            "--no-first-run", "--window-size=1280,1000", folder,
-        ]});
+        let names = format!("--host-resolver-rules=MAP *.test {test_names}");
+        let any_server = json!({"*,*": {"setting": {"filters": [{}]}}});
+        let options = json!({
+            "args": [
+                "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
+                "--no-first-run", "--no-proxy-server", "--window-size=1280,1000", folder, names,
+            ],
+            "prefs": {"profile.content_settings.exceptions.auto_select_certificate": any_server},
+        });
         let logs = logs.iter().map(|log| ((*log).to_owned(), json!("ALL")));
         let logs: Map<String, Value> = logs.collect();
         let capabilities = json!({"capabilities": {"alwaysMatch": {
@@ -196,9 +211,25 @@ impl Drop for Browser {
     }
 }
 
+/// Puts a client's certificate and key into the database that the browser reads under `home`.
+fn import_certificate(client: &Path, home: &Path) -> Result<()> {
+    let script = r#"mkdir -p .pki/nssdb && certutil -N -d sql:.pki/nssdb --empty-password &&
+        openssl pkcs12 -export -in "$0/cert.pem" -inkey "$0/key.pem" -out client.p12 -passout pass: &&
+        pk12util -i client.p12 -d sql:.pki/nssdb -W ''"#;
+    let mut shell = Command::new("sh");
+    let output = shell
+        .args(["-c", script])
+        .arg(client)
+        .current_dir(home)
+        .output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
 impl Driver {
-    fn start() -> Result<Self> {
+    fn start(home: Option<&Path>) -> Result<Self> {
         let mut process = Command::new("chromedriver")
+            .envs(home.map(|home| ("HOME", home)))
             .arg("--port=0")
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

@@ -3,6 +3,8 @@
 
 mod application;
 mod fake_manager;
+mod hosts;
+mod local;
 mod stacks;
 
 use anyhow::{Context as _, Result, ensure};

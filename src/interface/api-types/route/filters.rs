@@ -24,6 +24,7 @@ pub const WEBHOOKS: &[&str] = &["name"];
 /// The types of objects, whose filters match IDs and names, and then the other keys.
 pub const EVENTS: &[&str] = &[
     "alert",
+    "backup",
     "build",
     "config",
     "container",
@@ -38,7 +39,6 @@ pub const EVENTS: &[&str] = &[
     "selector-service",
     "service",
     "task",
-    "transfer",
     "volume",
     "event",
     "label",

@@ -58,8 +58,8 @@ pub(crate) struct CreateArgs {
     /// URL of the receiver: http://… or https://…; for e-mail,
     /// smtp://USER@HOST?from=ADDRESS&to=ADDRESS or smtps://…
     url: String,
-    /// Event types to send: alert, build, config, job, namespace, network, network-policy, node,
-    /// operation, release, secret, selector-service, service, task, transfer, volume [default: alert,
+    /// Event types to send: alert, backup, build, config, job, namespace, network, network-policy, node,
+    /// operation, release, secret, selector-service, service, task, volume [default: alert,
     /// job, operation, release]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     events: Vec<String>,

@@ -11,11 +11,12 @@ use swarmr_state::{
 };
 
 use super::conceal::conceal;
-use super::{builds, outcomes, tasks, transfers};
+use super::{backups, builds, outcomes, tasks};
 
 /// Event types that Docker does not have.
 pub const TASK: &str = "task";
 pub const ALERT: &str = "alert";
+pub const BACKUP: &str = "backup";
 pub const BUILD: &str = "build";
 pub const JOB: &str = "job";
 pub const OPERATION: &str = "operation";
@@ -23,7 +24,6 @@ pub const RELEASE: &str = "release";
 pub const NAMESPACE: &str = "namespace";
 pub const NETWORK_POLICY: &str = "network-policy";
 pub const SELECTOR_SERVICE: &str = "selector-service";
-pub const TRANSFER: &str = "transfer";
 
 /// The types that a webhook receives unless it names others.
 pub const DEFAULT_TYPES: [&str; 4] = [ALERT, JOB, OPERATION, RELEASE];
@@ -80,7 +80,7 @@ pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> 
         named_object_event(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))
     }));
     events.extend(failovers(previous, state));
-    events.extend(transfers::between(previous, state));
+    events.extend(backups::between(previous, state));
     events.extend(outcomes::between(previous, state));
     for event in &mut events {
         let has_object = if event.action == "remove" {
@@ -413,6 +413,7 @@ impl<S: FileSpec> EventSource for File<S> {
 /// The types of cluster events.
 pub const OURS: [&str; 16] = [
     ALERT,
+    BACKUP,
     BUILD,
     "config",
     JOB,
@@ -426,6 +427,5 @@ pub const OURS: [&str; 16] = [
     SELECTOR_SERVICE,
     "service",
     TASK,
-    TRANSFER,
     "volume",
 ];

@@ -1,6 +1,7 @@
 //! Cluster events, which are derived from successive states.
 
 pub mod audience;
+mod backups;
 mod builds;
 pub mod changes;
 mod conceal;
@@ -9,4 +10,3 @@ pub(crate) mod outcomes;
 mod tasks;
 #[cfg(test)]
 mod tests;
-mod transfers;

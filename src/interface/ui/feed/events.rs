@@ -13,14 +13,16 @@ use tokio::time::timeout;
 
 /// Selectable event types and their labels. Every manager has the cluster's events; container
 /// events are fetched from each node.
-pub(crate) const KINDS: [(&str, &str); 13] = [
+pub(crate) const KINDS: [(&str, &str); 15] = [
     ("", "cluster"),
     ("alert", "alerts"),
     ("service", "services"),
     ("task", "tasks"),
     ("node", "nodes"),
     ("network", "networks"),
-    ("transfer", "moves, backups and restores"),
+    ("release", "releases"),
+    ("operation", "moves, restores and failovers"),
+    ("backup", "backups"),
     ("secret", "secrets"),
     ("config", "configs"),
     ("namespace", "namespaces"),

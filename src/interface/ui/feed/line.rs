@@ -72,7 +72,7 @@ pub(crate) fn of_event(event: &Event) -> Markup {
         "service" | "task" | "node" | "network" | "secret" | "config" => {
             Some(path(&[&format!("{}s", event.kind), &event.actor.id]))
         }
-        "transfer" | "volume" if event.action != "purge" => Some(path(&["volumes", name])),
+        "backup" | "volume" if event.action != "purge" => Some(path(&["volumes", name])),
         "namespace" => Some(path(&[ObjectKind::Namespace.path(), name])),
         "selector-service" => Some(path(&[ObjectKind::SelectorService.path(), name])),
         "network-policy" => Some(path(&[ObjectKind::NetworkPolicy.path(), name])),
@@ -86,6 +86,7 @@ pub(crate) fn of_event(event: &Event) -> Markup {
         }
     };
     let is_bad = attributes.contains_key("error")
+        || attributes.get("outcome").is_some_and(|it| it == "failed")
         || (event.kind == "alert" && event.action == "begin")
         || attributes.get("state.new").is_some_and(|it| it == "down");
     let level = if is_bad { Level::Error } else { Level::Normal };
@@ -108,6 +109,8 @@ fn summarize(event: &Event) -> String {
         })
     });
     let reasons = [
+        "outcome",
+        "cause",
         "node",
         "container",
         "exitCode",

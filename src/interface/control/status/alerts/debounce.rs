@@ -96,9 +96,10 @@ impl Debouncer {
 
 #[cfg(test)]
 mod tests {
-    use swarmr_api_types::alert_kind::{CLOCK_OFF, NODE_DOWN, QUORUM_AT_RISK};
-    use swarmr_spec::{NodeId, Role};
+    use swarmr_api_types::alert_kind::{CLOCK_OFF, CRASH_LOOP, NODE_DOWN, QUORUM_AT_RISK};
+    use swarmr_spec::{NodeId, Role, ServiceId};
     use swarmr_state::Command;
+    use swarmr_state::command::ServiceAction;
     use swarmr_state::testing::{add_node, begun_by};
 
     use super::*;
@@ -199,6 +200,24 @@ mod tests {
             .apply(index, Command::new(Timestamp(1), remove));
         assert_eq!(crate::status::alerts::firing(&fixture.state, &[]).len(), 1);
         assert_eq!(fixture.at(61, &[]), [("h2".to_owned(), 0)]);
+    }
+
+    #[test]
+    fn a_crash_loop_ends_when_its_service_is_stopped() {
+        let mut fixture = fixture();
+        let apply = |state: &mut State, op| {
+            state.apply(state.index() + 1, Command::new(Timestamp(1), op));
+        };
+        let id = ServiceId::from_bits(7);
+        let spec = r#"{"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}"#;
+        let spec = serde_json::from_str(spec).unwrap();
+        let login = None;
+        apply(&mut fixture.state, Op::CreateService { id, spec, login });
+        assert_eq!(fixture.at(100, &[(CRASH_LOOP, "web", 1)]).len(), 1);
+        assert_eq!(fixture.at(101, &[]).len(), 1);
+        let steer = ServiceAction::Stop;
+        apply(&mut fixture.state, Op::SteerService { id, steer });
+        assert_eq!(fixture.at(102, &[]), []);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use swarmr_api_types::Event;
 use swarmr_api_types::route::filters;
 use swarmr_control::events::changes::{
-    ALERT, BUILD, JOB, NAMESPACE, NETWORK_POLICY, OPERATION, OURS, RELEASE, SELECTOR_SERVICE, TASK,
-    TRANSFER,
+    ALERT, BACKUP, BUILD, JOB, NAMESPACE, NETWORK_POLICY, OPERATION, OURS, RELEASE,
+    SELECTOR_SERVICE, TASK,
 };
 use swarmr_control::events::hub::Interest;
 use swarmr_http_server::error::ApiError;
@@ -16,6 +16,7 @@ use swarmr_spec::Timestamp;
 /// sent only if requested explicitly.
 const UNKNOWN_TO_DOCKER: [&str; 10] = [
     ALERT,
+    BACKUP,
     BUILD,
     JOB,
     NAMESPACE,
@@ -24,7 +25,6 @@ const UNKNOWN_TO_DOCKER: [&str; 10] = [
     RELEASE,
     SELECTOR_SERVICE,
     TASK,
-    TRANSFER,
 ];
 /// A client's selection of events.
 #[derive(Debug, Clone)]
