@@ -57,7 +57,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "control",
-        "clients compute node_metrics daemon snapshots backups coverage drills one_off certificates admission events request oidc status routes destinations volumes operations files references releases restores metrics webhooks background",
+        "clients compute node_metrics daemon snapshots backups coverage drills one_off certificates admission events request oidc status routes route_stats destinations volumes operations files references releases restores metrics webhooks background",
     ),
     (
         "docker-api",

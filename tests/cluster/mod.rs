@@ -72,6 +72,7 @@ mod stack_history;
 mod stack_restores;
 mod stack_snapshots;
 mod stacks;
+mod strain;
 mod tasks;
 mod templates;
 mod tokens;

@@ -621,6 +621,7 @@ fn usage_format_is_compatible_with_releases() {
         since,
         step_s: 60,
         steps: vec![usage, Usage::default()],
+        routes: Vec::new(),
     };
     check_json_sample(&mut group, "history", &history);
     let subjects = [

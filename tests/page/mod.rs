@@ -17,6 +17,7 @@ mod pods;
 mod previews;
 mod releases;
 mod rendering;
+mod route_stats;
 pub(crate) mod routes;
 pub(crate) mod shell;
 mod statements;

@@ -6,6 +6,8 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
+use crate::path_stats::{PathCounters, PathStats};
+
 /// The inclusive upper bounds of the latency buckets.
 pub const LATENCY_BOUNDS_MS: [u32; 14] = [
     1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10000, 30000,
@@ -39,6 +41,9 @@ pub struct TargetStats {
     pub latency: Vec<u64>,
     pub latency_sum_us: u64,
     pub tasks: Vec<TaskStats>,
+    /// Unlike the rest, these count only since the last reading.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<PathStats>,
 }
 
 /// An attempt that fails counts as a request and an error, even if another task then answers.
@@ -56,20 +61,25 @@ pub(crate) struct TargetCounters {
     errors: AtomicU64,
     latency: [AtomicU64; LATENCY_BOUNDS_MS.len() + 1],
     latency_sum_us: AtomicU64,
+    pub(crate) paths: PathCounters,
+}
+
+pub(crate) fn latency_bucket(latency: Duration) -> usize {
+    let micros = latency.as_micros();
+    LATENCY_BOUNDS_MS.partition_point(|&bound| u128::from(bound) * 1000 < micros)
 }
 
 impl TargetCounters {
     pub(crate) fn record(&self, status: Option<StatusCode>, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        let bucket = LATENCY_BOUNDS_MS.partition_point(|&bound| u64::from(bound) * 1000 < micros);
-        self.latency[bucket].fetch_add(1, Relaxed);
+        self.latency[latency_bucket(latency)].fetch_add(1, Relaxed);
         self.latency_sum_us.fetch_add(micros, Relaxed);
         if status.is_some_and(|status| status.is_server_error()) {
             self.errors.fetch_add(1, Relaxed);
         }
     }
 
-    /// The figures, without the names and the tasks.
+    /// The figures, without the names, the tasks and the paths.
     pub(crate) fn read(&self) -> TargetStats {
         let errors = self.errors.load(Relaxed);
         let latency: Vec<u64> = self.latency.iter().map(|n| n.load(Relaxed)).collect();

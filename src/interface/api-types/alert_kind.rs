@@ -62,6 +62,8 @@ kinds! {
         "A node is low on disk space or inodes, so it gets new tasks only if no other node can take them."
     MEMORY_PRESSURE  "memory-pressure"  Warning  0      30
         "A node is low on memory, so it gets new tasks only if no other node can take them."
+    CPU_PRESSURE     "cpu-pressure"     Warning  0      300
+        "A node's cores have been busy for most of a minute, and its tasks wait for them."
     NODE_CUT_OFF     "node-cut-off"     Warning  60     30
         "A node missed an emergency root CA rotation and no longer trusts any manager."
     CERTIFICATE      "certificate"      Warning  60     60
@@ -90,6 +92,10 @@ kinds! {
         "A selector service has no ready member, so connections to it fail."
     SERVICE_FLAPPING "service-flapping" Warning  0      600
         "Tasks of a service have failed frequently in the last 10 minutes, although they run between failures."
+    CPU_LIMIT        "cpu-limit"        Warning  0      300
+        "A task has used 90% of its CPU limit for most of a minute."
+    MEMORY_LIMIT     "memory-limit"     Warning  0      600
+        "A task uses 90% of its memory limit, not counting the page cache."
     ROLLOUT_STUCK    "rollout-stuck"    Warning  30     30
         "An update or rollback was paused because too many new tasks failed, or new tasks have missed its progress deadline."
     JOB_FAILED       "job-failed"       Warning  0      0
@@ -132,6 +138,8 @@ kinds! {
         "A node could hold a floating IP address, but lacks keepalived."
     ROUTE_ERRORS     "route-errors"     Warning  60     60
         "On at least one node, 10% or more of the responses of a service's route have a 5xx status."
+    ROUTE_SLOW       "route-slow"       Warning  30     120
+        "On at least one node, 1% or more of the requests of a service's route take far longer than usual, or time out."
     ROUTE_WITHOUT_BACKENDS "route-without-backends" Warning 60 30
         "A service has a route but no ready task, or an Ingress lacks its Service or port, so requests fail."
     CERTIFICATE_FAILING "certificate-failing" Warning 60 0

@@ -47,6 +47,7 @@ pub mod release;
 pub mod release_plan;
 pub mod revision;
 pub mod route;
+pub mod route_stats;
 pub mod selector;
 pub mod service;
 pub mod stack_restore;

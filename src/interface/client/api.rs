@@ -27,6 +27,7 @@ use swarmr_api_types::registry::Registry;
 use swarmr_api_types::release::{ReleaseCreated, StackRelease};
 use swarmr_api_types::release_plan::{ReleasePlan, StackStatus};
 use swarmr_api_types::revision::Revision;
+use swarmr_api_types::route_stats::RouteStats;
 use swarmr_api_types::stack_restore::Snapshot;
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::token::Token;
@@ -154,6 +155,7 @@ endpoints! {
     }
     routes {
         list(): GET "/swarmr/v1/routes" => Vec<RouteInfo>;
+        stats(): GET "/swarmr/v1/routes/stats" => RouteStats;
         ca(): GET "/swarmr/v1/routes/ca" => RouteCa;
         renew(host): POST "/swarmr/v1/routes/{host}/renew" => CertificateRenewal;
     }

@@ -31,6 +31,7 @@ pub mod references;
 pub mod releases;
 pub mod request;
 pub mod restores;
+pub mod route_stats;
 pub mod routes;
 pub mod snapshots;
 pub mod status;

@@ -64,6 +64,8 @@ pub struct LogQuery {
     pub previous: bool,
     /// Text that lines must contain, ignoring case.
     pub text: String,
+    /// Selects the last lines between two times. Followed and downloaded logs ignore it.
+    pub period: Option<(Timestamp, Timestamp)>,
     /// Maximum total number of lines.
     pub most: usize,
 }

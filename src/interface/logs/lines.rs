@@ -51,6 +51,7 @@ pub(crate) async fn last_lines(context: &LogContext, query: &LogQuery) -> Vec<Lo
     let mut search = Search {
         reader: reader(context, query),
         text: query.text.to_lowercase(),
+        period: query.period,
         most: query.most,
         is_single_log: sources.len() == 1,
         deadline: Instant::now() + DEADLINE,
@@ -190,6 +191,7 @@ struct Search {
     reader: Reader,
     /// The text to search for, in lower case.
     text: String,
+    period: Option<(Timestamp, Timestamp)>,
     most: usize,
     /// Whether there is only one log.
     is_single_log: bool,
@@ -232,6 +234,8 @@ impl Search {
         let owner = log.owner().clone();
         let mut previous_at = log.first_at();
         let mut entries = log.entries(Range {
+            since: self.period.map(|it| it.0),
+            until: self.period.map(|it| it.1),
             tail: self.text.is_empty().then_some(self.most),
             ..Range::default()
         });
@@ -276,13 +280,18 @@ impl Search {
     async fn tail_of(&self, source: Source) -> VecDeque<LogLine> {
         let task = source.task.id;
         let now = self.reader.control.now();
-        let depth = if self.text.is_empty() {
+        // An engine takes the tail of the whole log, not that of a period.
+        let depth = if self.period.is_some() {
+            usize::MAX
+        } else if self.text.is_empty() {
             self.most
         } else {
             self.most * SEARCH_FACTOR
         };
         let extent = Extent {
-            tail: Some(depth.to_string()),
+            since: self.period.map(|it| seconds(it.0)),
+            until: self.period.map(|it| seconds(it.1)),
+            tail: self.period.is_none().then(|| depth.to_string()),
             ..Extent::default()
         };
         let missing = |why: &str| LogLine {

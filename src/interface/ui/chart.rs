@@ -26,6 +26,11 @@ pub(crate) struct Chart<'a> {
 
 impl Chart<'_> {
     pub(crate) fn render(&self) -> Markup {
+        self.render_with_marks(&[])
+    }
+
+    /// Also draws a vertical line at each of `marks`, which range from 0 to 1.
+    pub(crate) fn render_with_marks(&self, marks: &[f64]) -> Markup {
         let samples = self.samples_with_current();
         let stats = [
             (self.now, "now"),
@@ -49,7 +54,9 @@ impl Chart<'_> {
                     div.plot {
                         div.values { @for value in [y_max, y_max / 2.0, 0.0] { span { ((self.write)(Some(value))) } } }
                         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
-                            aria-labelledby=(self.id) { path.area d=(area) {} path d=(line) {} }
+                            aria-labelledby=(self.id) { path.area d=(area) {} path d=(line) {}
+                            @for mark in marks { path.mark d=(format!("M{:.1} 0V{HEIGHT}", mark * WIDTH)) {} }
+                        }
                         div.times {
                             span { (time_label(self.length)) }
                             span { (time_label(Nanos(self.length.0 / 2))) }

@@ -28,6 +28,7 @@ use crate::outcome::{Follower, Outcome};
 use crate::route_data::{RouteCache, RouteData};
 use crate::stack::history::{History, HistoryCache};
 use crate::stored_backups::{self, BackupCache, Listing};
+use crate::traffic_data::{TrafficCache, TrafficData};
 use crate::view::View;
 
 /// Maximum number of services, waiting tasks and nodes that explanations list. A sample is enough,
@@ -74,6 +75,7 @@ pub(crate) struct ViewData {
     pub(crate) coverage: Option<QueryResult<Vec<Coverage>>>,
     pub(crate) backups: Option<Listing>,
     pub(crate) routes: RouteData,
+    pub(crate) traffic: Option<QueryResult<TrafficData>>,
     pub(crate) history: History,
     /// Of the change that the query names.
     pub(crate) outcome: Option<Outcome>,
@@ -90,6 +92,7 @@ pub(crate) type QueryResult<T> = Arc<Result<T, String>>;
 pub(crate) struct NodeDataCache {
     usage: UsageCache,
     routes: RouteCache,
+    traffic: TrafficCache,
     backups: BackupCache,
     history: HistoryCache,
     pub(crate) follower: Follower,
@@ -179,10 +182,12 @@ impl ViewContext {
         let NodeDataCache {
             usage,
             routes,
+            traffic,
             backups,
             history,
             follower,
         } = cache;
+        let traffic = traffic.fetch(api_client, view, query).await;
         let ((), routes, backups, history, outcome) = tokio::join!(
             usage.refresh(api_client, view, query),
             routes.fetch(api_client, view),
@@ -203,6 +208,7 @@ impl ViewContext {
                 coverage: usage.coverage.clone(),
                 backups,
                 routes,
+                traffic,
                 history,
                 outcome,
                 ..ViewData::default()

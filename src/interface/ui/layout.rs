@@ -138,7 +138,7 @@ impl<'a> Layout<'a> {
             View::Service(_) | View::Task(_) => View::Services,
             View::Stack(_) | View::Releases(_) | View::Release(..) => View::Stacks,
             View::Node(_) => View::Nodes,
-            View::Route(_) => View::Routes,
+            View::Route(_) | View::Traffic(_) => View::Routes,
             View::Volume(_) | View::Backups => View::Volumes,
             View::Network(_) => View::Networks,
             View::Object(kind, _) => View::Objects(*kind),

@@ -32,6 +32,7 @@ mod stored_backups;
 mod submissions;
 #[cfg(test)]
 mod tests;
+mod traffic_data;
 mod view;
 
 use std::sync::Arc;

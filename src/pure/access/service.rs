@@ -264,6 +264,7 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         // It runs in a container of the task, as that container's user.
         snapshot_command: _,
         backup_test: _,
+        alerts: _,
         one_off: _,
         replace_after: _,
         readiness: _,

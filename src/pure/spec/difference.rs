@@ -67,6 +67,10 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             previous.snapshot_command() != spec.snapshot_command(),
         ),
         ("backup test", previous.backup_test() != spec.backup_test()),
+        (
+            "alerts",
+            previous.alert_thresholds() != spec.alert_thresholds(),
+        ),
         ("readiness", previous.readiness() != spec.readiness()),
         ("priority", previous.priority() != spec.priority()),
         ("swarmr settings", other_settings_differ(previous, spec)),
@@ -95,6 +99,7 @@ fn other_settings_differ(previous: &ServiceSpec, spec: &ServiceSpec) -> bool {
         priority: 0,
         snapshot_command: None,
         backup_test: None,
+        alerts: None,
         readiness: None,
         ..spec.extension()
     };

@@ -106,9 +106,14 @@ impl Control for FakeControl {
             since: query.since,
             step_s: query.step_s,
             steps: vec![Default::default()],
+            routes: Vec::new(),
         };
+        if let Subject::Requests(service) = query.of {
+            let routes = lock(&self.requests).get(&service).cloned();
+            history.routes = routes.unwrap_or_default();
+        }
         let tasks = load.tasks.iter().filter(|load| match query.of {
-            Subject::Node => false,
+            Subject::Node | Subject::Requests(_) => false,
             Subject::Service(service) => load.task.family() == service.family(),
             Subject::Task(task) => load.task == task,
         });

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use swarmr_control::daemon::Control as _;
 use swarmr_docker_api::EngineProxy;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
-use swarmr_protocol::load::NodeLoad;
+use swarmr_protocol::load::{NodeLoad, RouteRequests};
 use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_spec::service::Labels;
@@ -66,6 +66,8 @@ pub(crate) struct FakeControl {
     pub(crate) paths: Mutex<BTreeMap<NodeId, Vec<String>>>,
     /// Each node's resource usage. A node without an entry does not respond.
     pub(crate) loads: Mutex<BTreeMap<NodeId, NodeLoad>>,
+    /// The requests that every node reports for each service.
+    pub(crate) requests: Mutex<BTreeMap<ServiceId, Vec<RouteRequests>>>,
     /// The audit log on this manager's disk.
     pub(crate) written_trail: Mutex<String>,
     pub(crate) faults: Faults,
@@ -92,6 +94,7 @@ impl FakeControl {
             holders: Mutex::default(),
             paths: Mutex::default(),
             loads: Mutex::default(),
+            requests: Mutex::default(),
             written_trail: Mutex::default(),
             faults: Faults::default(),
         }

@@ -18,6 +18,7 @@ use crate::access_log::Entry;
 use crate::host::Host;
 use crate::limits::MAX_HEADERS;
 use crate::path::Path;
+use crate::path_stats::path_key;
 use crate::refusal::{Refusal, text};
 use crate::repair::{AMBIGUOUS_LENGTH, SentTarget};
 use crate::server::Client;
@@ -117,6 +118,7 @@ pub(super) fn admit(
         None => None,
     };
 
+    exchange.path_key = path_key(head.method.as_str(), head.uri.path());
     ui_cookies::remove(head.uri.path(), &mut head.headers);
     if let Some(path) = path.for_backend(&route.prefix, route.strip_prefix) {
         let target = with_query(path, &head.uri);

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use http::{HeaderValue, StatusCode};
 use tokio::time::Instant;
 
+use super::upload::Progress;
 use crate::access_log::Entry;
 use crate::server::Client;
 use crate::stats::TargetCounters;
@@ -25,6 +26,11 @@ pub(crate) struct Exchange {
     pub(super) response_options: Option<ResponseOptions>,
     /// The cookies that the authentication service has set in its approval.
     pub(super) auth_cookies: Vec<HeaderValue>,
+    /// The name under which the request is counted by path.
+    pub(super) path_key: String,
+    /// When the request began to wait for a task that is awake.
+    pub(super) waiting_since: Instant,
+    pub(super) upload: Option<Arc<Progress>>,
     target: Option<Arc<TargetCounters>>,
     has_response: bool,
     is_sending: bool,
@@ -33,12 +39,16 @@ pub(crate) struct Exchange {
 impl Exchange {
     pub(crate) fn begin(client: &Arc<Client>) -> Self {
         client.request_began();
+        let started = Instant::now();
         Self {
             client: Arc::clone(client),
-            started: Instant::now(),
+            started,
             log: None,
             response_options: None,
             auth_cookies: Vec::new(),
+            path_key: String::new(),
+            waiting_since: started,
+            upload: None,
             target: None,
             has_response: false,
             is_sending: false,
@@ -55,12 +65,25 @@ impl Exchange {
 
     pub(super) fn record_response(&mut self, status: StatusCode) {
         self.has_response = true;
-        if let Some(target) = &self.target {
-            target.record(Some(status), self.started.elapsed());
-        }
+        self.count(Some(status));
         if let Some(entry) = &mut self.log {
             entry.status = Some(status);
         }
+    }
+
+    /// `status` is `None` if the client gave up.
+    fn count(&mut self, status: Option<StatusCode>) {
+        let Some(target) = &self.target else { return };
+        let now = Instant::now();
+        target.record(status, now - self.started);
+        // A slow upload is not the service's doing.
+        let since = match self.upload.take().map(|it| it.get()) {
+            Some(upload) if upload.waits_for_client => now,
+            Some(upload) => upload.at.max(self.waiting_since),
+            None => self.waiting_since,
+        };
+        let key = std::mem::take(&mut self.path_key);
+        target.paths.record(key, status, now - since);
     }
 
     /// Records whether the response waits for the client rather than for the backend.
@@ -76,10 +99,10 @@ impl Drop for Exchange {
     fn drop(&mut self) {
         self.set_sending(false);
         self.client.request_ended();
+        if !self.has_response {
+            self.count(None);
+        }
         if let Some(target) = &self.target {
-            if !self.has_response {
-                target.record(None, self.started.elapsed());
-            }
             target.active.fetch_sub(1, Relaxed);
         }
         if let Some(entry) = &self.log {

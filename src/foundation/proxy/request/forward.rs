@@ -35,6 +35,7 @@ pub(super) async fn forward(
     let cookie = route.cookie.as_ref();
     let cookie = cookie.and_then(|name| Affinity::from_cookie(request.headers(), name));
     let progress = request.body().progress();
+    exchange.upload.clone_from(&progress);
     // Bodies are not buffered, so only a request without one can be sent twice.
     let is_repeatable = progress.is_none() && request.method().is_idempotent();
     let mut affinity = cookie;
@@ -55,6 +56,7 @@ pub(super) async fn forward(
             Choice::Sleeping(target) => {
                 exchange.count_for(target);
                 Box::pin(hold(shared, &route, &target.service)).await?;
+                exchange.waiting_since = Instant::now();
                 affinity = Some(Affinity {
                     target: target.token,
                     backend: None,

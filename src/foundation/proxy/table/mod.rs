@@ -141,6 +141,8 @@ impl Table {
     }
 
     pub(crate) fn stats(&self) -> Vec<TargetStats> {
+        // Keeps the answer within the size of a message.
+        let mut paths_left = 50_000;
         let mut stats = Vec::new();
         for route in self.routes.values().flatten() {
             for target in &route.targets {
@@ -150,6 +152,7 @@ impl Table {
                     path: route.path.clone(),
                     service: target.service.clone(),
                     tasks: tasks.map(|b| b.counters.read(&b.task)).collect(),
+                    paths: target.counters.paths.take(&mut paths_left),
                     ..target.counters.read()
                 });
             }

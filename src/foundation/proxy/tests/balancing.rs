@@ -276,3 +276,18 @@ async fn counters_survive_changes_and_go_with_their_route_or_task() {
     fixture.configure(config(Vec::new()));
     assert_eq!(fixture.proxy.stats().targets, []);
 }
+
+#[tokio::test]
+async fn requests_are_counted_by_path_without_ids_and_queries() {
+    let fixture = TestProxy::new(vec![route("a.test", &[echo("web").await])]).await;
+    for target in ["/orders/17?token=secret", "/orders/18"] {
+        fixture.get("a.test", target, "").await;
+    }
+    let stats = fixture.proxy.stats();
+    let [path] = &stats.targets[0].paths[..] else {
+        panic!("{stats:?}")
+    };
+    assert_eq!(path.path, "GET /orders/*");
+    assert_eq!(path.latency.iter().sum::<u32>(), 2);
+    assert_eq!(fixture.proxy.stats().targets[0].paths, []);
+}

@@ -72,6 +72,16 @@ pub fn number(value: Option<f64>) -> String {
     })
 }
 
+/// Formats milliseconds: `0.5 ms`, `24 ms`, `1.5 s`.
+pub fn latency(millis: Option<f64>) -> String {
+    match millis {
+        None => unknown(),
+        Some(millis) if millis >= 1000.0 => format!("{} s", number(Some(millis / 1000.0))),
+        Some(millis) if millis >= 10.0 => format!("{millis:.0} ms"),
+        Some(millis) => format!("{} ms", number(Some(millis))),
+    }
+}
+
 pub fn bytes(value: Option<u64>) -> String {
     value.map_or_else(unknown, |it| size(i64::try_from(it).unwrap_or(i64::MAX)))
 }

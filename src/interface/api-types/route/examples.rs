@@ -96,6 +96,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/network-policies/a/update"),
     ("DELETE", "/swarmr/v1/network-policies/a"),
     ("GET", "/swarmr/v1/routes"),
+    ("GET", "/swarmr/v1/routes/stats"),
     ("GET", "/swarmr/v1/routes/ca"),
     ("POST", "/swarmr/v1/routes/a/renew"),
     ("POST", "/swarmr/v1/backup"),

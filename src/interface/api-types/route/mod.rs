@@ -131,6 +131,7 @@ pub enum Route {
 
     HttpRouteList,
     HttpRouteCa,
+    HttpRouteStats,
     HttpRouteRenew(String),
 
     Backup,

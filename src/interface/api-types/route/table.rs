@@ -34,6 +34,7 @@ use crate::registry::{Registry, RegistryLogin};
 use crate::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
 use crate::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
 use crate::revision::Revision;
+use crate::route_stats::RouteStats;
 use crate::selector::SelectorService;
 use crate::stack_restore::Snapshot;
 use crate::token::{Token, TokenCreate};
@@ -459,6 +460,12 @@ fn services() -> Vec<Endpoint> {
                 .text("host", "Only the routes with exactly this host or wildcard.")
                 .flag("traffic", "Query the nodes for request rates, latency and the problems of their proxies.")
                 .returns::<Vec<RouteInfo>>()),
+        get("/swarmr/v1/routes/stats", Viewer).namespaced().to(|_| Route::HttpRouteStats,
+            || summary("Returns the requests of a host's routes over time, with their slowest and failing paths.")
+                .text("host", "The routes' host or wildcard. Without it, no route matches.")
+                .text("path", "Only the route with exactly this path.")
+                .text("since", "The start of the period: a time, or a duration before now. Defaults to 24h, which is the most.")
+                .returns::<RouteStats>()),
         get("/swarmr/v1/routes/ca", Viewer).namespaced().to(|_| Route::HttpRouteCa,
             || summary("Returns the CA that signs the certificates of private host names.").returns::<RouteCa>()),
         post("/swarmr/v1/routes/{}/renew", Admin).check(BodyCheck::Proposal).to(|it| Route::HttpRouteRenew(it.name()),

@@ -11,6 +11,7 @@ use swarmr_state::objects::condition::FailingRoute;
 
 use super::MAX_PROBLEMS;
 use super::alerts::{ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS};
+use super::strain::stats_command;
 
 pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let mut failing: BTreeMap<ServiceId, Vec<&FailingRoute>> = BTreeMap::new();
@@ -93,7 +94,8 @@ fn describe_errors(routes: &[AssignedRoute], failing: &[&FailingRoute], report: 
             route.host, route.path, route.percent
         );
         let next = format!(
-            "check that {name} listens on the route's port, and see swarmr service logs {name}"
+            "check that {name} listens on the route's port; {} shows the failing paths and the logs",
+            stats_command(&route.host, &route.path)
         );
         report.problem(ROUTE_ERRORS, (name, None), what, next);
     }

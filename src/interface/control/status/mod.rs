@@ -18,6 +18,7 @@ pub(crate) mod protection;
 mod readiness;
 mod routes;
 mod services;
+pub(crate) mod strain;
 mod volumes;
 mod warnings;
 
@@ -210,6 +211,7 @@ fn describe_objects(state: &State, report: &mut StatusReport) {
         readiness::describe(state, service, report);
     }
     backends::describe(state, report);
+    strain::describe(state, report);
     routes::describe(state, report);
     volumes::describe_volumes(state, report);
     protection::describe_volumes(state, report);

@@ -49,6 +49,7 @@ pub(crate) fn service(
         spec.snapshot_command(),
     ));
     problems.extend(unknown_settings(&sent, "BackupTest", spec.backup_test()));
+    problems.extend(unknown_settings(&sent, "Alerts", spec.alert_thresholds()));
     if let Some(stored) = stored {
         allow_stored(&mut problems, stored);
     }

@@ -100,7 +100,7 @@ async fn history(
     let mut history = LoadHistory {
         since,
         step_s,
-        steps: Vec::new(),
+        ..LoadHistory::default()
     };
     for (node, reported) in reported {
         match reported {

@@ -237,6 +237,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::UserUpdate(name) => users::update(api, req, &name).await,
         Route::UserRemove(name) => users::remove(api, &name).await,
         Route::HttpRouteList => routes::list(api, req).await,
+        Route::HttpRouteStats => routes::stats::show(api, req).await,
         Route::HttpRouteCa => routes::authority(api).await,
         Route::HttpRouteRenew(host) => routes::renew(api, &host).await,
         Route::TokenList => tokens::list(api, req).await,

@@ -24,6 +24,7 @@ mod protection;
 mod releases;
 mod route;
 mod route_options;
+mod route_stats;
 mod routes;
 mod scaling;
 mod selectors;
@@ -83,6 +84,8 @@ pub(crate) enum View {
     Network(String),
     /// The routes of one host.
     Route(String),
+    /// The history of one host's requests.
+    Traffic(String),
     Volume(String),
     Secret(String),
     Config(String),
@@ -145,6 +148,7 @@ impl View {
             ["tasks", task] => Self::Task(name(task)),
             ["networks", network] => Self::Network(name(network)),
             ["routes", host] => Self::Route(name(host)),
+            ["routes", host, "traffic"] => Self::Traffic(name(host)),
             ["volumes", volume] => Self::Volume(name(volume)),
             ["secrets", secret] => Self::Secret(name(secret)),
             ["configs", config] => Self::Config(name(config)),
@@ -209,6 +213,7 @@ impl View {
             Self::Node(name) => node::render(ctx, state.find_node(name)?),
             Self::Network(name) => network::render(ctx, state.find_network(name)?),
             Self::Route(host) => route::render(ctx, host)?,
+            Self::Traffic(host) => route_stats::render(ctx, host)?,
             Self::Volume(name) => volume::render(ctx, find_volume(state, name)?),
             Self::Secret(name) => file::of_secret(ctx, state.find_secret(name)?),
             Self::Config(name) => file::of_config(ctx, state.find_config(name)?),

@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::routing::{CertificateSource, HttpRoute};
 
 use super::routes::{certificate_state, is_selector, target_link, traffic_error, url};
-use super::{NotFound, route_options, traffic};
+use super::{NotFound, route_options, route_stats, traffic};
 use crate::change::edit_button;
 use crate::context::ViewContext;
 use crate::parts::{
@@ -42,6 +42,7 @@ fn details(ctx: &ViewContext, route: &RouteInfo) -> Markup {
     let columns = [["Service", "Settings", "Backends"], traffic::COLUMNS].concat();
     let mut summary = vec![("URL", url(route))];
     summary.extend(traffic::facts(route.traffic.as_ref()));
+    summary.push(("Last day", route_stats::link(&route.host, &route.path)));
     html! {
         @if let Some(problems) = short_list(&route.problems, |it| state(Tone::Bad, it)) { (problems) }
         (facts(&summary))

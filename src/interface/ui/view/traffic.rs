@@ -1,7 +1,7 @@
 //! Formats the request rate, error rate and latency of routes.
 
 use maud::{Markup, html};
-use swarmr_api_types::format::load::{HistoryMetric, number, unknown};
+use swarmr_api_types::format::load::{HistoryMetric, latency, number, unknown};
 use swarmr_protocol::load::Traffic;
 
 /// The headings of [`cells`].
@@ -33,15 +33,6 @@ pub(super) const METRICS: [HistoryMetric; 3] = [
         least: 10.0,
     },
 ];
-
-fn latency(millis: Option<f64>) -> String {
-    match millis {
-        None => unknown(),
-        Some(millis) if millis >= 1000.0 => format!("{} s", number(Some(millis / 1000.0))),
-        Some(millis) if millis >= 10.0 => format!("{millis:.0} ms"),
-        Some(millis) => format!("{} ms", number(Some(millis))),
-    }
-}
 
 fn errors(traffic: Option<&Traffic>) -> String {
     let rate = traffic.and_then(Traffic::error_rate);

@@ -85,6 +85,7 @@ impl Agent {
     /// Asks the proxy, because the samples of resource usage can be older than a monitor time.
     async fn traffic(&self, services: &[ServiceId]) -> Option<Vec<TaskRequests>> {
         let processes = self.proxy.as_ref()?.stats().await?;
+        self.meter.record_requests(&processes);
         let services = BTreeSet::from_iter(services.iter().map(ToString::to_string));
         let targets = processes.into_values().flat_map(|it| it.targets);
         let targets = targets.filter(|it| services.contains(&it.service));

@@ -1,4 +1,5 @@
-//! Reports the routes for which this node's proxy returns many 5xx responses.
+//! Reports the routes for which this node's proxy returns many 5xx responses, and what the meter
+//! has found slow or overloaded.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -47,8 +48,10 @@ pub(crate) async fn run(
             }
         }
         window.add(meter.routes());
+        let strain = meter.strain();
         super::update(&description, |it| {
-            it.failing_routes = window.failing(&it.failing_routes)
+            it.failing_routes = window.failing(&it.failing_routes);
+            it.strain = strain;
         });
     }
 }

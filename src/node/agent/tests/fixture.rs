@@ -297,6 +297,7 @@ impl Fixture {
                     spec_version: 1,
                     revision: 1,
                     pause_policy: spec.autoscale().cloned().map(Box::new),
+                    alerts: None,
                     is_awaited: false,
                     spec: Arc::new(spec.clone()),
                     host_ports: Vec::new(),

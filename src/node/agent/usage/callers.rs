@@ -82,6 +82,7 @@ mod tests {
             spec_version: 1,
             revision: 1,
             pause_policy: None,
+            alerts: None,
             is_awaited: false,
             spec: Arc::new(spec),
             host_ports: Vec::new(),

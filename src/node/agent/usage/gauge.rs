@@ -113,6 +113,26 @@ impl Gauge {
             })
     }
 
+    /// Returns the cores that one of a task's containers used before the last sample.
+    pub(super) fn cores_of(&self, container: &str) -> Option<f64> {
+        if self.members.is_empty() {
+            return self.usage.cores;
+        }
+        let mut containers = self.usage.containers.iter();
+        containers.find(|it| it.name == container)?.cores
+    }
+
+    /// Returns the memory of one of a task's containers that the kernel cannot drop like page cache.
+    pub(super) fn unreclaimable_bytes_of(&self, container: &str) -> Option<u64> {
+        let counters = if self.members.is_empty() {
+            self.last?.1
+        } else {
+            self.members.iter().find(|it| it.0 == container)?.2
+        };
+        let shared = counters.shmem_bytes.unwrap_or(0);
+        Some(counters.rss_bytes?.saturating_add(shared))
+    }
+
     /// Returns the window of the last sample.
     pub(super) const fn window(&self) -> u64 {
         self.window

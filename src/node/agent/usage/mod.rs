@@ -2,13 +2,17 @@
 //! One async task samples all containers in small batches spread over the window, so that even a
 //! thousand containers cause no load spike. `scrape` fetches custom metrics, `callers` counts
 //! connections, and `swarmr_runtime::counters` reads the kernel's files. `gauge`, `history`,
-//! `scraped` and `traffic`, which handles the proxy's counters, do no I/O.
+//! `scraped` and `traffic`, which handles the proxy's counters, do no I/O. `strain` passes the samples
+//! to the rules for alerts in `limits` and `requests`.
 
 mod callers;
 mod gauge;
 mod history;
+mod limits;
+mod requests;
 mod scrape;
 mod scraped;
+mod strain;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -34,7 +38,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::gauge::{Gauge, Sample};
 use self::history::{History, steps};
+use self::limits::NodeCpu;
 use self::scraped::ScrapedMetrics;
+use self::strain::StrainGauge;
 use self::traffic::TrafficGauge;
 use crate::network::proxy::ProxyDriver;
 use crate::network_driver::NetworkDriver;
@@ -76,6 +82,7 @@ struct Readings {
     callers: BTreeMap<TaskId, u64>,
     machine: Gauge,
     traffic: TrafficGauge,
+    strain: StrainGauge,
     cores: Option<u64>,
     memory_bytes: Option<u64>,
     engine_disk: Option<DiskLoad>,
@@ -184,14 +191,21 @@ impl Meter {
                 .iter()
                 .map(|(begin, end)| history.usage_over(*begin, *end))
                 .collect(),
+            routes: Vec::new(),
         };
         let readings = self.readings();
         let traffic = match query.of {
             Subject::Node => Some(readings.traffic.history()),
             Subject::Service(service) => readings.traffic.history_of(service),
-            Subject::Task(_) => None,
+            Subject::Task(_) | Subject::Requests(_) => None,
         };
         let mut history = match query.of {
+            Subject::Requests(service) => LoadHistory {
+                since: query.since,
+                step_s: query.step_s,
+                steps: Vec::new(),
+                routes: readings.strain.requests.history(service, query),
+            },
             Subject::Node => told(readings.machine.history()),
             Subject::Task(task) => {
                 let gauge = readings.tasks.get(&task);
@@ -222,8 +236,11 @@ impl Meter {
             if let Some(sample) = proxy.stats().await {
                 let now = Instant::now();
                 let window = self.window();
+                self.record_requests(&sample);
                 self.readings().traffic.read(window, now, sample);
             }
+            let window = self.window();
+            self.readings().strain.requests.advance(window);
         }
     }
 
@@ -273,13 +290,16 @@ impl Meter {
         at: Instant,
         counted: impl Iterator<Item = (TaskId, Option<Sample>)>,
     ) {
+        let assignment = self.assignment.borrow().clone();
         let mut readings = self.readings();
         let Readings {
             tasks,
             told,
             callers,
+            strain,
             ..
         } = &mut *readings;
+        strain.follow(assignment.as_ref());
         for (task, sample) in counted {
             let Some(sample) = sample else { continue };
             let metrics = told.get(&task).map(|told| told.metrics.clone());
@@ -291,6 +311,7 @@ impl Meter {
             let gauge = tasks.entry(task).or_default();
             gauge.read_task(window, at, sample, extra);
             gauge.sampled_at = self.clock.now();
+            strain.limits.observe_task(task, gauge);
         }
     }
 
@@ -331,6 +352,13 @@ impl Meter {
             readings
                 .machine
                 .read(window, now, machine.counters, &connections);
+            let busy_cores = readings.machine.usage(window).and_then(|it| it.cores);
+            readings.strain.limits.observe_node(NodeCpu {
+                cores: machine.cores.unwrap_or(1),
+                busy_cores: busy_cores.unwrap_or(0.0),
+                task_cores: tasks.cores.unwrap_or(0.0),
+                runnable: machine.runnable.unwrap_or(0),
+            });
             readings.cores = machine.cores;
             readings.memory_bytes = machine.memory_bytes;
             readings.machine.sampled_at = self.clock.now();

@@ -242,6 +242,7 @@ pub(super) mod tests {
                     requests,
                     errors: requests / 10,
                 }],
+                paths: Vec::new(),
             }],
             ..Stats::default()
         };

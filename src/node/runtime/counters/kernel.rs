@@ -26,6 +26,8 @@ pub struct Kernel {
 pub struct Machine {
     pub counters: Counters,
     pub cores: Option<u64>,
+    /// The threads that run or wait for a core.
+    pub runnable: Option<u64>,
     pub memory_bytes: Option<u64>,
 }
 
@@ -129,7 +131,8 @@ impl Kernel {
 
     /// Returns the host's counters. Network traffic is summed over the interfaces in `uplinks`.
     pub fn machine(&self, uplinks: &[String]) -> Machine {
-        let cores = read(&self.proc.join("stat")).and_then(|text| parse::cores(&text));
+        let stat = read(&self.proc.join("stat")).unwrap_or_default();
+        let cores = parse::cores(&stat);
         let memory = self.host_memory();
         let sum_counter = |counter: &str| {
             let folder = self.sys.join("class/net");
@@ -149,6 +152,7 @@ impl Kernel {
                 ..Counters::default()
             },
             cores: cores.map(|(_, count)| count),
+            runnable: parse::named(&stat, "procs_running"),
             memory_bytes: memory.map(|it| it.total_bytes),
         }
     }
@@ -215,6 +219,7 @@ fn with_memory(counters: Counters, usage: Option<String>, stat: Option<String>) 
         memory_bytes: charged_bytes.map(|bytes| bytes.saturating_sub(reclaimable)),
         charged_bytes,
         rss_bytes: part("total_rss", "anon"),
+        shmem_bytes: part("total_shmem", "shmem"),
         cache_bytes: part("total_cache", "file"),
         ..counters
     }
@@ -287,6 +292,7 @@ mod tests {
             memory_bytes: Some(700),
             charged_bytes: Some(1000),
             rss_bytes: Some(600),
+            shmem_bytes: Some(50),
             cache_bytes: Some(400),
             processes: Some(4),
             received_bytes: Some(100),
@@ -312,7 +318,7 @@ mod tests {
             ),
             (
                 "sys/fs/cgroup/system.slice/docker-ID.scope/memory.stat",
-                "anon 600\nfile 400\ninactive_file 300\nactive_file 100\n",
+                "anon 600\nfile 400\nshmem 50\ninactive_file 300\nactive_file 100\n",
             ),
             (
                 "sys/fs/cgroup/system.slice/docker-ID.scope/io.stat",
@@ -345,7 +351,7 @@ mod tests {
             ),
             (
                 "sys/fs/cgroup/memory/docker/ID/memory.stat",
-                "inactive_file 1\ntotal_inactive_file 300\ntotal_rss 600\ntotal_cache 400\n",
+                "inactive_file 1\ntotal_inactive_file 300\ntotal_rss 600\ntotal_cache 400\ntotal_shmem 50\n",
             ),
             (
                 "sys/fs/cgroup/blkio/docker/ID/blkio.throttle.io_service_bytes_recursive",
@@ -371,7 +377,10 @@ mod tests {
     #[test]
     fn host_counters_include_only_uplink_interfaces() {
         let (root, kernel) = kernel(&[
-            ("proc/stat", "cpu  100 0 0 900 0 0 0 0\ncpu0 100 0 0 900\n"),
+            (
+                "proc/stat",
+                "cpu  100 0 0 900 0 0 0 0\ncpu0 100 0 0 900\nprocs_running 3\n",
+            ),
             (
                 "proc/meminfo",
                 "MemTotal:  10 kB\nMemFree: 1 kB\nMemAvailable:  4 kB\n",
@@ -395,6 +404,7 @@ mod tests {
             ..Counters::default()
         };
         assert_eq!(machine.counters, counters);
+        assert_eq!(machine.runnable, Some(3));
         assert_eq!(
             (machine.cores, machine.memory_bytes),
             (Some(1), Some(10 * 1024))

@@ -21,6 +21,8 @@ pub struct Counters {
     pub charged_bytes: Option<u64>,
     /// Current anonymous memory.
     pub rss_bytes: Option<u64>,
+    /// Current shared memory and files in tmpfs. They count as page cache, but cannot be dropped.
+    pub shmem_bytes: Option<u64>,
     /// Current page cache.
     pub cache_bytes: Option<u64>,
     /// Current number of processes.

@@ -139,6 +139,7 @@ impl FakeContainer {
             memory_bytes: Some(MEMORY_BYTES),
             charged_bytes: Some(MEMORY_BYTES),
             rss_bytes: Some(MEMORY_BYTES),
+            shmem_bytes: Some(0),
             cache_bytes: Some(0),
             processes: Some(1),
             received_bytes: Some(0),

@@ -1,5 +1,6 @@
 //! Converts the merged tree to API objects, with the stack's name prefix and Docker's labels.
 
+mod alerts;
 mod build;
 mod container;
 mod deploy;

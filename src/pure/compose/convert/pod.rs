@@ -10,12 +10,14 @@ use swarmr_spec::file::FileKind;
 use swarmr_spec::nullable::is_default;
 
 use super::Scope;
+use super::alerts::alerts;
 use super::protection::{backup_test, snapshot_command};
 use crate::fields::Fields;
 use crate::node::Node;
 
 /// The keys of `x-swarmr` that this module converts. The others are the API's, in snake case.
-pub(super) const KEYS: [&str; 19] = [
+pub(super) const KEYS: [&str; 20] = [
+    "alerts",
     "backup_test",
     "config_dirs",
     "container",
@@ -97,6 +99,7 @@ pub(super) fn apply(
     extension.remove_unused_task_volumes();
     extension.snapshot_command = snapshot_command(&mut swarmr_keys).map(Box::new);
     extension.backup_test = backup_test(&mut swarmr_keys).map(Box::new);
+    extension.alerts = alerts(&mut swarmr_keys).map(Box::new);
     scheduling(extension, &mut swarmr_keys);
     for (key, instead) in [
         ("container", "keys such as readiness_probe"),

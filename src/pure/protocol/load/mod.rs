@@ -4,6 +4,7 @@
 //! Request rates and latency exist only for HTTP routes. For other traffic the kernel balances
 //! connections and does not see requests.
 
+mod requests;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
+pub use self::requests::{
+    COARSE_STEP_S, FINE_STEP_S, LatencyBuckets, PATH_BYTES_MAX, PATHS_MAX, PathRequests,
+    RequestSummary, RouteRequests,
+};
 pub use self::traffic::{
     LATENCY_BOUNDS_MS, ProxyStatus, RouteLoad, TaskRequests, Traffic, TrafficTotals,
 };
@@ -188,6 +193,10 @@ pub struct LoadHistory {
     /// Averages, oldest first. A step without samples has no values. Only cores, memory, network
     /// traffic, new connections and requests are recorded.
     pub steps: Vec<Usage>,
+    /// The answer to [`Subject::Requests`], which only nodes exchange.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub routes: Vec<RouteRequests>,
 }
 
 /// A manager's request for a usage history.
@@ -208,6 +217,8 @@ pub enum Subject {
     /// the service.
     Service(ServiceId),
     Task(TaskId),
+    /// The requests of each of the service's routes, with their paths. Nodes of 0.3.0 refuse it.
+    Requests(ServiceId),
 }
 
 impl Usage {

@@ -1,6 +1,7 @@
 //! Service settings that swarmr adds to Docker's.
 
 mod affinity;
+mod alerts;
 mod amount;
 mod autoscale;
 mod budget;
@@ -37,6 +38,7 @@ use crate::service::{PortConfig, PublishMode};
 
 pub use crate::taint::Toleration;
 pub use affinity::{AffinityRule, Strategy, Strength};
+pub use alerts::AlertThresholds;
 pub use amount::Amount;
 pub use autoscale::{
     Autoscale, Bounds, IdleAction, Measure, MetricTarget, MetricsEndpoint, ScheduledBounds,
@@ -175,6 +177,9 @@ pub struct Extension {
     /// How a drill tests the backups of the service's volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_test: Option<Box<BackupTest>>,
+    /// When slow routes and exhausted limits raise alerts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<Box<AlertThresholds>>,
     /// Marks the job of a one-off command. Only the manager sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub one_off: Option<Box<OneOff>>,

@@ -4,6 +4,7 @@
 //! A probable mistake that Docker Swarm accepts produces only a warning, and the spec is accepted.
 
 mod affinity;
+mod alerts;
 mod autoscale;
 mod container;
 mod drill;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::alerts::check_alerts;
 use super::container::check_containers;
 use super::extension::check_extension;
 use super::job::check_job;
@@ -64,6 +65,7 @@ fn check(spec: &ServiceSpec) -> Findings {
         check_workload(spec, &mut findings);
     }
     check_protection(spec, &mut findings);
+    check_alerts(spec, &mut findings);
     check_job(spec, &mut findings);
     check_endpoint(spec, &mut findings);
     check_networks(spec, &mut findings);

@@ -211,15 +211,20 @@ impl State {
                 running_tasks: tasks.filter(|id| self.task(*id).is_some()).collect(),
             }
         });
-        let mut failing_routes = condition.failing_routes.clone();
-        failing_routes.retain(|route| {
+        let is_visible = |service| {
             let mut selectors = self.selector_services();
-            self.service(route.service).is_some()
-                || selectors.any(|it| it.route_id() == route.service)
-        });
+            self.service(service).is_some() || selectors.any(|it| it.route_id() == service)
+        };
+        let mut failing_routes = condition.failing_routes.clone();
+        failing_routes.retain(|route| is_visible(route.service));
+        let mut strain = condition.strain.clone();
+        strain.slow_routes.retain(|route| is_visible(route.service));
+        strain.tasks.retain(|it| self.task(it.task).is_some());
+        strain.lacks_cpu = false;
         Condition {
             engine_outage,
             failing_routes,
+            strain,
             ..Condition::default()
         }
     }

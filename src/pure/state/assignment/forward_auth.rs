@@ -52,6 +52,7 @@ impl Assignment {
                 network,
                 backends,
                 wakes: false,
+                alerts: None,
             })
         })
     }

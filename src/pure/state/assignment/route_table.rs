@@ -193,6 +193,7 @@ impl State {
             network,
             backends,
             wakes: service.wakes(),
+            alerts: service.spec.alert_thresholds().cloned().map(Box::new),
         };
         Some((base, offers))
     }

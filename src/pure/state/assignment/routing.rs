@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::extension::AlertThresholds;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::routing::{HttpRoute, Routing};
 use swarmr_spec::secret::SecretPayload;
@@ -55,6 +56,8 @@ pub struct AssignedRoute {
     pub backends: Vec<RouteBackend>,
     /// Whether the service can scale to zero. While it has no backend, requests are held.
     pub wakes: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<Box<AlertThresholds>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +103,8 @@ pub(super) struct RoutedService {
     pub(super) network: NetworkId,
     pub(super) backends: Vec<RouteBackend>,
     pub(super) wakes: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) alerts: Option<Box<AlertThresholds>>,
 }
 
 impl RoutedService {
@@ -160,6 +165,7 @@ impl RoutedService {
                     .cloned(),
             ),
             wakes: self.wakes && route.redirect_to.is_none(),
+            alerts: self.alerts.clone(),
         })
     }
 }
@@ -279,6 +285,7 @@ impl State {
             network: selector.network,
             backends,
             wakes: false,
+            alerts: None,
         })
     }
 

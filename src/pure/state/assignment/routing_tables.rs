@@ -72,6 +72,7 @@ impl RoutingDelta {
             service: RoutedService {
                 name: new.name.clone(),
                 routes: new.routes.clone(),
+                alerts: new.alerts.clone(),
                 backends: Vec::new(),
                 ..**new
             },

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::device::Device;
-use swarmr_spec::extension::Autoscale;
+use swarmr_spec::extension::{AlertThresholds, Autoscale};
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::{PortConfig, PublishMode};
@@ -38,6 +38,9 @@ pub struct AssignedSpec {
     /// current settings, which can be newer than `spec`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_policy: Option<Box<Autoscale>>,
+    /// The service's current thresholds, which can be newer than `spec`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<Box<AlertThresholds>>,
     /// Whether the service is meant to complete, and other services wait for that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_awaited: bool,
@@ -50,6 +53,7 @@ impl PartialEq for AssignedSpec {
             && self.namespace == other.namespace
             && self.revision == other.revision
             && self.pause_policy == other.pause_policy
+            && self.alerts == other.alerts
             && self.is_awaited == other.is_awaited
             && (Arc::ptr_eq(&self.spec, &other.spec)
                 || (self.spec == other.spec && self.host_ports == other.host_ports))
@@ -113,6 +117,7 @@ impl State {
                 .filter(|_| self.supports(Feature::AssignedRevisions))
                 .unwrap_or(0),
             pause_policy: service.pause_policy().cloned().map(Box::new),
+            alerts: service.spec.alert_thresholds().cloned().map(Box::new),
             is_awaited: !spec.mode.is_job()
                 && self.supports(Feature::AtomicReleases)
                 && self.service(key.0).is_some_and(|live| self.runs_once(live)),

@@ -8,6 +8,7 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::{Nanos, ServiceId, TaskId};
 
 use super::floating_ip::FloatingIpReport;
+use super::strain::Strain;
 
 /// The problems of a node's host. Empty if there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -37,6 +38,8 @@ pub struct Condition {
     /// The routes for which the node's proxy has recently returned many 5xx responses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing_routes: Vec<FailingRoute>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub strain: Strain,
     #[serde(skip_serializing_if = "is_default")]
     pub floating_ips: FloatingIpReport,
     /// Whether the node has a fault score above 0. In 0.3.0, whether it lacks so many backends that it

@@ -47,6 +47,7 @@ pub mod selector;
 pub mod service;
 pub mod stack_snapshot;
 pub mod standalone;
+pub mod strain;
 pub mod task;
 mod task_detail;
 pub mod task_labels;

@@ -180,7 +180,7 @@ impl History {
 }
 
 /// Renders a sparkline scaled to the largest value, or to `least` if that is greater.
-fn bars(values: &[Option<f64>], least: f64) -> String {
+pub(crate) fn bars(values: &[Option<f64>], least: f64) -> String {
     let highest = most(values).unwrap_or(0.0);
     spark::bars(values, highest.max(least))
 }

@@ -3,6 +3,7 @@
 mod pending;
 mod renew;
 mod show;
+mod stats;
 
 use std::collections::BTreeSet;
 
@@ -32,6 +33,8 @@ pub(crate) enum RouteCommand {
     Ls(ListArgs),
     /// Show detailed information on one or more routes
     Inspect(InspectArgs),
+    /// Show a route's requests over the last day, its slowest and failing paths, releases and logs
+    Stats(stats::StatsArgs),
     /// Print the root certificate that clients need to trust routes with private names
     Ca,
     /// Replace the certificates and keys of hosts now
@@ -55,6 +58,7 @@ pub(crate) async fn run(context: &Context, command: RouteCommand) -> Result<(), 
     match command {
         RouteCommand::Ls(args) => list(context, &args).await,
         RouteCommand::Inspect(args) => inspect(context, &args).await,
+        RouteCommand::Stats(args) => stats::run(context, &args).await,
         RouteCommand::Renew(args) => renew::run(context, &args).await,
         RouteCommand::Ca => {
             let ca = context.call(api::routes::ca()).await?;

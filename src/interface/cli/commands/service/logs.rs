@@ -1,6 +1,6 @@
 //! `swarmr service logs`, `swarmr stack logs` and `swarmr logs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
 use clap::Args;
@@ -61,7 +61,7 @@ pub(crate) struct ProjectLogsArgs {
     options: LogOptions,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct LogOptions {
     /// Container of each task to show [default: the main container]
     #[arg(short, long, value_name = "NAME", conflicts_with = "all_containers")]
@@ -137,6 +137,38 @@ pub(crate) async fn run_for_stack(context: &Context, args: StackLogsArgs) -> Res
     show(context, &Source::Stack(args.stack), None, args.options).await
 }
 
+/// Prints the last `most` lines that a service's tasks, including removed ones, wrote in a period.
+pub(crate) async fn print_period(
+    context: &Context,
+    service: &str,
+    (since, until): (Timestamp, Timestamp),
+    most: usize,
+) -> Result<(), Failure> {
+    let options = LogOptions {
+        since: Some(since.to_string()),
+        // An engine takes the tail of the whole log, not that of a period.
+        tail: "all".to_owned(),
+        timestamps: true,
+        ..LogOptions::default()
+    };
+    let query = query(&options, context.now())?;
+    let until = until.to_string();
+    let mut pairs = Vec::from_iter(query.iter().map(|(key, value)| (*key, value.as_str())));
+    pairs.extend([("service", service), ("until", until.as_str())]);
+    let request = api::system::log_history().query(&pairs);
+    let mut stream = context.client.stream(&request.target()).await?;
+    let prefixes = LinePrefixes::fetch(context, &options).await?;
+    let mut last = VecDeque::new();
+    let keep = |_, line: &[u8]| {
+        last.push_back(line.to_vec());
+        last.drain(..last.len().saturating_sub(most));
+        Ok(())
+    };
+    let read = show_frames(&mut stream, &options, &prefixes, keep).await;
+    last.iter().try_for_each(|line| write(1, line))?;
+    read
+}
+
 /// Requests the logs. Those of removed containers are included unless a service's or a task's current
 /// logs are all that the options ask for.
 async fn open(
@@ -194,7 +226,7 @@ async fn show(
     };
     let multiplexed = !stream.content_type().ends_with("raw-stream");
     if multiplexed {
-        show_frames(&mut stream, &args, &prefixes).await
+        show_frames(&mut stream, &args, &prefixes, write).await
     } else {
         while let Some(bytes) = stream.next().await? {
             write(1, &bytes)?;
@@ -351,6 +383,7 @@ async fn show_frames(
     stream: &mut Streamed,
     args: &LogOptions,
     prefixes: &LinePrefixes,
+    mut emit: impl FnMut(u8, &[u8]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut buffer = BytesMut::new();
     loop {
@@ -369,7 +402,7 @@ async fn show_frames(
             } else {
                 prefixes.line(&line, args)
             };
-            write(kind, formatted.as_bytes())?;
+            emit(kind, formatted.as_bytes())?;
         }
         match stream.next().await.map_err(Failure::from)? {
             Some(bytes) => buffer.extend_from_slice(&bytes),

@@ -8,7 +8,7 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::alert::{Alert, AlertKey, Severity};
 use swarmr_state::{Op, State};
 
-use super::subject;
+use super::{causes, subject};
 
 /// Maximum number of firing alerts. More would add no useful information.
 const MAX_ALERTS: usize = 500;
@@ -77,14 +77,19 @@ impl Debouncer {
                 && !subject::awaits_verdict(state, alert)
                 && kind.is_some_and(|kind| now - since >= kind.begins_after)
         };
-        let raised = current.into_iter().filter_map(|(key, alert)| {
-            let since = self.0.get(&key)?.since;
-            is_due(&alert, since).then_some(Alert {
-                since: state.to_cluster_time(since),
-                ..alert
-            })
-        });
-        let mut raised: Vec<Alert> = raised.collect();
+        let mut found = Vec::new();
+        let mut raised = Vec::new();
+        for (key, mut alert) in current {
+            let Some(seen) = self.0.get(&key) else {
+                continue;
+            };
+            alert.since = state.to_cluster_time(seen.since);
+            if is_due(&alert, seen.since) {
+                raised.push(alert.clone());
+            }
+            found.push(alert);
+        }
+        causes::retain_uncovered(state, &mut raised, &found);
         // Critical alerts may exceed `MAX_ALERTS`. They stay few, because there are few critical
         // kinds and none applies to many objects.
         raised.sort_by_key(|alert| Reverse(alert.severity));

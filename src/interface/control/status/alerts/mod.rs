@@ -5,6 +5,7 @@
 //! then appears in the status of every manager, in `/metrics` and in events, and is sent to
 //! webhooks.
 
+pub(super) mod causes;
 mod debounce;
 mod disks;
 mod objects;

@@ -14,6 +14,7 @@ const NODE_ALERT_KINDS: &[&Kind] = &[
     ENGINE_DOWN,
     DISK_PRESSURE,
     MEMORY_PRESSURE,
+    CPU_PRESSURE,
     NODE_CUT_OFF,
     CERTIFICATE,
     ROOT_HELD_UP,
@@ -35,6 +36,8 @@ const SERVICE_ALERT_KINDS: &[&Kind] = &[
     QUOTA_REACHED,
     CRASH_LOOP,
     SERVICE_FLAPPING,
+    CPU_LIMIT,
+    MEMORY_LIMIT,
     ROLLOUT_STUCK,
     JOB_FAILED,
     VOLUME_LEFT_BEHIND,
@@ -112,7 +115,7 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         && let Some(key) = ingresses::subject(state, about)
     {
         state.document(&key).map(|ingress| ingress.meta)
-    } else if is_among(&[ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS]) {
+    } else if is_among(&[ROUTE_ERRORS, ROUTE_SLOW, ROUTE_WITHOUT_BACKENDS]) {
         let service = state.find_service_named(about).map(|it| it.meta);
         service.or_else(|| state.selector_service(about).map(|it| it.meta))
     } else if is_among(&[DRILL_FAILED]) {

@@ -1,5 +1,7 @@
 //! `/swarmr/v1/routes`: the HTTP routes with their backends, certificates and traffic.
 
+pub(crate) mod stats;
+
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;

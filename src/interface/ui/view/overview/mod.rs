@@ -169,6 +169,7 @@ fn alerts(ctx: &ViewContext) -> Part {
                 @if !alert.next.is_empty() { ": " (message(&alert.next)) }
             }
             @if WAITING.contains(&alert.id.as_str()) { (reasons_link()) }
+            (super::route_stats::alert_link(ctx, alert))
         }
     });
     let none = || html! { p.next { "None. A problem becomes an alert if it lasts." } };

@@ -104,6 +104,7 @@ fn routed(node: &mut Node) -> Assignment {
         network: assignment.networks[0].id,
         backends: backends.collect(),
         wakes: false,
+        alerts: None,
     };
     assignment.trust.as_of = 100 + assignment.stamp.revision;
     let routing = &mut assignment.routing;

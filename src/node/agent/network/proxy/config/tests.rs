@@ -32,6 +32,7 @@ pub(crate) fn routed(routes: &[&str]) -> Assignment {
         network: network.id,
         backends: backends.clone().collect(),
         wakes: false,
+        alerts: None,
     });
     assignment.routing.routes = routes.collect();
     assignment.routing.settings = Some(Routing::default());
