@@ -161,6 +161,7 @@ fn flags_that_would_have_no_effect_are_refused() {
         ("volume restore db --from offsite --time=", "--time"),
         ("volume restore db --from offsite --time 1h --id 01", "--id"),
         ("volume restore db --lost", "--lost"),
+        ("volume failover db --from h2", "--from"),
         ("volume restore --lost --id 01", "--id"),
     ] {
         daemon.assert_fails(line, 2, flag);
@@ -172,10 +173,7 @@ fn flags_that_would_have_no_effect_are_refused() {
 fn a_restore_succeeds_only_with_its_last_event() {
     let request = "POST /swarmr/v1/volumes/copy/restore-backup";
     let line = "volume restore copy --from offsite --source db --time 2h";
-    let daemon = Canned::start(&[
-        (request, &[(200, &restored())]),
-        ("GET /services", &[(200, "[]")]),
-    ]);
+    let daemon = Canned::start(&[(request, &[(200, &restored())])]);
     assert_eq!(
         daemon.output(line),
         format!("restored volume copy on node h1 from backup 01234567 of {LATER}\n")
@@ -185,11 +183,46 @@ fn a_restore_succeeds_only_with_its_last_event() {
         json!({"Destination": "offsite", "Source": "db", "Time": "2h"})
     );
 
-    Canned::start(&[(request, &[(200, &restored())])]).assert_fails(line, 3, "was restored, but");
     let failed = restore_events(&json!({"Failed": {"Status": 500, "Message": "the disk is full"}}));
     Canned::start(&[(request, &[(200, &failed)])]).assert_fails(line, 1, "the disk is full");
     let truncated = restore_events(&json!({"Progress": {"Done": 2, "Total": 2}}));
     Canned::start(&[(request, &[(200, &truncated)])]).assert_fails(line, 7, "may or may not");
+}
+
+#[test]
+fn a_restore_succeeds_only_if_its_services_are_back() {
+    let operation = |phase: &str, error: &str| {
+        let volume = json!({"Name": "db", "Node": "h1", "NodeID": NODE,
+            "SourceID": "0123456789abcdef", "Time": LATER});
+        json!({"ID": 4, "Kind": "restore", "Volumes": [volume], "Phase": phase, "Error": error})
+            .to_string()
+    };
+    let daemon = |error: &str| {
+        Canned::start(&[
+            ("GET /swarmr/v1/volume-operations", &[(200, "[]")]),
+            (
+                "POST /swarmr/v1/volume-operations",
+                &[(200, &operation("waiting", ""))],
+            ),
+            (
+                "GET /swarmr/v1/volume-operations/4",
+                &[
+                    (200, &operation("starting", "")),
+                    (200, &operation("ended", error)),
+                ],
+            ),
+        ])
+    };
+    let line = "volume restore db --from offsite --stop";
+    let restored = format!("restored volume db on node h1 from backup 01234567 of {LATER}\n");
+    for (flag, error, code) in [("", "", 0), ("", "web is not back", 1), (" -d", "later", 0)] {
+        let result = daemon(error).run_line(&format!("{line}{flag}"));
+        assert_eq!(
+            (result.code, &result.stdout),
+            (code, &restored),
+            "{result:?}"
+        );
+    }
 }
 
 #[test]
@@ -213,7 +246,6 @@ fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
                 r#"[{"Kind": "bind-mount", "Name": "/media", "AwaitsRestore": true}]"#,
             )],
         ),
-        ("GET /services", &[(200, "[]")]),
         (
             "POST /swarmr/v1/volumes/db/restore-backup",
             &[(200, &restored())],
@@ -230,8 +262,14 @@ fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
         result.stderr.contains("/media was not restored"),
         "{result:?}"
     );
-    // The fourth asks for the services, to find migrations since the backup.
-    assert_eq!(daemon.received().len(), 4);
+    let received = daemon.received();
+    assert_eq!(
+        received
+            .iter()
+            .filter(|it| it.line.starts_with("POST"))
+            .count(),
+        1
+    );
 }
 
 #[test]

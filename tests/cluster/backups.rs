@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use swarmr_spec::{Nanos, Timestamp};
 use testhosts::{Local, LocalNode, Output, eventually};
 
-use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
+use super::helpers::{WAIT_LIMIT, check_converged, cluster, converged, id, run, text};
 use super::refusal::{command, refused, verify_all};
 use super::replicas::{now, stated_time};
 
@@ -632,27 +632,21 @@ fn extended_a_restore_of_one_volume_explains_how_to_restore_its_siblings_too() {
     write("mistake");
 
     let alone = swarmr(manager, &restore("rows"));
-    assert!(
-        alone.succeeded() && alone.stderr.contains("warning: db also mounts more"),
-        "{alone}"
-    );
+    refused(&alone, 4, &["db also writes to more", "--only"]).unwrap();
+    assert_eq!(read(), ["mistake", "mistake"]);
+    run(manager, &restore("rows --only"));
     assert_eq!(read(), ["first", "mistake"]);
 
-    // A write-ahead log is never independent.
-    run(
-        manager,
-        "service update --mount-rm /uploads --mount-add src=more,dst=/pg_wal db",
-    );
     write("mistake");
-    let alone = swarmr(manager, &restore("rows"));
-    assert_eq!(alone.code, Some(4), "{alone}");
-    assert_eq!(read(), ["mistake", "mistake"]);
+    let together = run(manager, &restore("rows more"));
+    assert_eq!(read(), ["first", "first"]);
+    let times = Vec::from_iter(together.lines().map(|it| stated_time(it).unwrap()));
+    assert!(times.len() == 2 && times[0] == times[1], "{together}");
 
-    let mut quoted = alone.stderr.split('`');
-    let time = quoted.find(|it| it.starts_with("--time")).unwrap();
+    write("mistake");
     run(manager, "service stop db");
     for volume in volumes {
-        run(manager, &restore(&format!("{volume} {time}")));
+        run(manager, &restore(&format!("{volume} --time {}", times[0])));
     }
     run(manager, "service start db");
     assert_eq!(read(), ["first", "first"]);
@@ -1060,7 +1054,9 @@ fn extended_a_restore_names_the_migrations_that_it_undoes() {
         "volume restore shop_db --from offsite --stop --force",
     );
     assert!(
-        restored.stderr.contains("shop_migrate has run since")
+        restored
+            .stderr
+            .contains("shop_migrate may not have run on this data")
             && restored.stderr.contains("secret key is newer"),
         "{restored}"
     );
@@ -1093,13 +1089,13 @@ volumes: {db: }
     let migrations = || run(manager, "service ps -q shop_migrate").lines().count();
 
     run(manager, &format!("{restore} --detach"));
-    assert_eq!(migrations(), 1);
-    let restored = swarmr(manager, &restore);
-    assert!(
-        restored.succeeded() && restored.stderr.contains("shop_web converged"),
-        "{restored}"
-    );
+    let operations = run(manager, "operation ls -q");
+    let newest = operations.lines().next().unwrap();
+    run(manager, &format!("operation wait {newest}"));
     assert_eq!(migrations(), 2);
+    run(manager, &restore);
+    check_converged(&manager.api(), "shop_web", 1).unwrap();
+    assert_eq!(migrations(), 3);
 
     run(manager, "service stop shop_db");
     let stopped = swarmr(manager, &restore);
@@ -1110,21 +1106,26 @@ volumes: {db: }
     run(manager, "service start shop_db");
     let deploy = format!("stack deploy --detach=false -c {file} shop");
     run(manager, &deploy);
-    assert_eq!(migrations(), 3);
+    assert_eq!(migrations(), 4);
 
     run(manager, "service scale shop_db=0");
     run(manager, &restore);
     run(manager, "volume undelete --force shop_db");
-    assert_eq!(migrations(), 3);
+    assert_eq!(migrations(), 4);
     run(manager, "service scale shop_db=1");
     run(manager, &deploy);
-    assert_eq!(migrations(), 4);
+    assert_eq!(migrations(), 5);
 
     let update = "service update --update-failure-action pause --image broken:1 shop_migrate";
     assert!(!swarmr(manager, update).succeeded());
     let failed = swarmr(manager, &restore);
     assert!(!failed.succeeded(), "{failed}");
-    for text in ["was restored, but", "update --force shop_migrate"] {
+    for text in ["the restore is done, but", "update --force shop_migrate"] {
         assert!(failed.stderr.contains(text), "{failed}");
     }
+    let status = swarmr(manager, "status --check");
+    assert!(
+        !status.succeeded() && status.stdout.contains("of shop_db has failed"),
+        "{status}"
+    );
 }

@@ -379,7 +379,7 @@ fn a_restore_retries_a_failed_server_but_no_failed_seeder() -> Result<()> {
         Ok(())
     })?;
     swarmr("volume backup rows --stop -o saved.tar")?.ok()?;
-    assert!(!swarmr("audit")?.ok()?.contains("service stop"));
+    assert_eq!(swarmr("service ps -q db")?.ok()?.lines().count(), 1);
 
     swarmr("volume restore rows --stop --force --detach -i saved.tar")?.ok()?;
     eventually("the server runs again", WAIT_LIMIT, || {
@@ -387,7 +387,6 @@ fn a_restore_retries_a_failed_server_but_no_failed_seeder() -> Result<()> {
         ensure!(tasks.lines().count() == 2, "{tasks}");
         Ok(())
     })?;
-    assert_eq!(swarmr("audit")?.ok()?.matches("service stop").count(), 1);
     assert_eq!(swarmr("service ps -q seed")?.ok()?.lines().count(), 1);
     Ok(())
 }

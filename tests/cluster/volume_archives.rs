@@ -9,7 +9,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
+use super::helpers::{WAIT_LIMIT, check_converged, cluster, converged, id, run, text};
 
 /// A manager, and a worker on which the service `db` runs with the volume `data`.
 struct Fixture {
@@ -116,14 +116,12 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     fixture.expect(&format!("{restore} --stop"), 4, "use --force");
     assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
     let task = fixture.task();
-    fixture.expect(
-        &format!("{restore} --stop --force"),
-        0,
-        "Service db converged",
-    );
+    run(manager, &format!("{restore} --stop --force"));
+    check_converged(&manager.api(), "db", 1).unwrap();
     assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
     assert_ne!(fixture.task(), task);
 
+    let task = fixture.task();
     let aside = manager
         .swarmr(&["volume", "restore", "data", "-i", &file, "--node", "self"])
         .unwrap();
@@ -132,7 +130,7 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
         aside.stderr.contains("swarmr volume bind data"),
         "{aside:?}"
     );
-    assert!(!aside.stderr.contains("Waiting for db"), "{aside:?}");
+    assert_eq!(fixture.task(), task);
     assert_eq!(
         fs::read(volume(manager, "data").join("row")).unwrap(),
         b"first"
@@ -148,9 +146,12 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     );
     assert_eq!(fs::read_dir(fixture.files.path()).unwrap().count(), 1);
     let audit = run(manager, "audit");
-    for action in ["volume backup", "volume restore", "service stop"] {
+    for action in ["volume backup", "volume restore"] {
         assert!(audit.contains(action), "{audit}");
     }
+    let operations = run(manager, "operation ls --format {{.Kind}}:{{.Status}}");
+    let expected = ["restore:succeeded", "restore:succeeded", "backup:succeeded"];
+    assert!(operations.lines().eq(expected), "{operations}");
 }
 
 #[test]
@@ -164,15 +165,16 @@ fn a_database_does_not_start_between_the_restores_of_its_files_and_its_log() {
     fs::write(fixture.row(), "later").unwrap();
 
     let restore = format!("volume restore data --stop --force -i {file}");
-    fixture.expect(
-        &restore,
-        4,
-        "run `swarmr service stop db`, restore each, and",
-    );
+    fixture.expect(&restore, 4, "db also writes to log");
     assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
     // The task is still stopping when the restore begins.
     run(manager, "service stop db");
-    fixture.expect(&restore.replace(" --stop", ""), 0, "");
+    run(manager, &restore.replace(" --stop", ""));
+    assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
+
+    run(manager, "service start db");
+    fs::write(fixture.row(), "later").unwrap();
+    run(manager, &format!("{restore} --only"));
     assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
 }
 

@@ -119,9 +119,15 @@ fn extended_a_restore_waits_for_the_image_of_its_migration() -> Result<()> {
             .ok()?;
         remove_image(host, &image)?;
         let output = host.sh("swarmr volume restore shop_rows --from offsite --stop --force")?;
+        ensure!(output.succeeded(), "{output}");
+        // The migration had no image at first.
+        let states = sh(
+            host,
+            "swarmr service ps --format '{{.CurrentState}}' shop_migrate",
+        )?;
         ensure!(
-            output.succeeded() && output.stderr.contains("shop_migrate has no image yet"),
-            "{output}"
+            states.starts_with("Complete") && states.contains("Rejected"),
+            "{states}"
         );
         Ok(())
     };

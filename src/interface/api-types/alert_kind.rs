@@ -104,6 +104,8 @@ kinds! {
         "A draining node still has tasks, because no other node can run them or a disruption budget keeps them there."
     VOLUME_LOST      "volume-lost"      Critical 0      0
         "A bound volume has disappeared from its node, its node was removed, or a restored state binds an outdated copy."
+    RESTORE_FAILED   "restore-failed"   Critical 0      0
+        "A restore has replaced data and then failed, and a service that needs the data is not back."
     VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0
         "A replica moved to another node and started without the data of its local volume."
     VOLUME_PURGED    "volume-purged"    Warning  0      0

@@ -12,7 +12,11 @@ impl Client {
         query: &[(&str, &str)],
     ) -> Result<Option<Vec<Operation>>, ClientError> {
         match self.call(api::operations::list().query(query)).await {
-            Err(ClientError::Refused { status, .. }) if status == StatusCode::NOT_FOUND => Ok(None),
+            // A daemon reserves the paths that it does not know for admins.
+            Err(ClientError::Refused {
+                status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN,
+                ..
+            }) => Ok(None),
             result => result.map(Some),
         }
     }

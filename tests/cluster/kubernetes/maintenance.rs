@@ -135,12 +135,8 @@ fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
         let before = cluster.admin.get(&pod).expect_status(200)["metadata"]["uid"].take();
         let output = node.swarmr(&Vec::from_iter(command.split(' '))).unwrap();
         assert!(output.succeeded(), "{output}");
-        if command.starts_with("volume restore") {
-            assert!(output.stderr.contains("Waiting for"), "{output}");
-            let after = cluster.admin.get(&pod).expect_status(200);
-            assert_eq!(after["status"]["phase"], "Running");
-        }
-        let running = cluster.wait_for(&pod, "/status/phase", &json!("Running"));
+        let running = cluster.admin.get(&pod).expect_status(200);
+        assert_eq!(running["status"]["phase"], "Running", "{command}");
         assert_ne!(running["metadata"]["uid"], before, "{command}");
         assert_eq!(fs::read(&row).unwrap(), b"saved");
         fs::write(&row, "later").unwrap();

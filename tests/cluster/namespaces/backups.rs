@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::{Client, Tenants};
-use crate::cluster::helpers::{WAIT_LIMIT, run, text};
+use crate::cluster::helpers::{WAIT_LIMIT, id, run, text};
 
 const VOLUMES: &str = "/swarmr/v1/volumes";
 const PASSWORD: &str = "password-of-the-destination";
@@ -24,6 +24,49 @@ fn restore(client: &Client, volume: &str, request: &Value) -> Result<Value> {
     let output = client.send("POST", &path, request)?.text();
     let last = output.lines().last().unwrap_or_default();
     Ok(serde_json::from_str(last)?)
+}
+
+#[test]
+fn a_client_reaches_only_the_operations_of_its_own_namespace() -> Result<()> {
+    const OPERATIONS: &str = "/swarmr/v1/volume-operations";
+    let tenants = Tenants::start()?;
+    let files = tempfile::tempdir()?;
+    let archive = files.path().join("rows.tar");
+    for name in ["team", "lab", "zebra"] {
+        let create =
+            format!("service create --name {name}_db --mount src={name}_data,dst=/data db:1");
+        run(tenants.node(), &create);
+        let backup = format!("volume backup {name}_data --stop -o {}", archive.display());
+        run(tenants.node(), &backup);
+    }
+    let alice = tenants.client("alice", &json!({"team": "operator", "lab": "viewer"}))?;
+    let listed = alice.get(OPERATIONS)?;
+    let ids = listed
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|it| it["ID"].as_u64());
+    assert_eq!(Vec::from_iter(ids), [Some(2), Some(1)]);
+    let hidden = alice.send("GET", &format!("{OPERATIONS}/3"), &json!({}))?;
+    assert_eq!(hidden.status, 404);
+    for (id, refusal) in [
+        (1, (409, "not in progress")),
+        (2, (403, "needs the role")),
+        (3, (404, "no such operation")),
+    ] {
+        alice.expect_rejected(&format!("{OPERATIONS}/{id}/cancel"), &json!({}), refusal)?;
+    }
+    for volume in ["lab_data", "zebra_data", "zebra_missing"] {
+        for request in [
+            json!({"Restore": {"Volumes": [volume]}}),
+            json!({"Undelete": {"Volume": volume}}),
+            json!({"Failover": {"Volumes": [{"Name": volume}]}}),
+            json!({"Move": {"Volume": volume, "Node": id(tenants.node())?}}),
+        ] {
+            alice.expect_rejected(OPERATIONS, &request, (403, "needs the role"))?;
+        }
+    }
+    Ok(())
 }
 
 #[test]

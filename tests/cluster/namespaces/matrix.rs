@@ -148,6 +148,13 @@ fn is_write((method, example): (&str, &str)) -> bool {
 /// Returns the examples with reads first and removals last, so that objects exist when they are read.
 fn examples() -> Vec<(&'static str, &'static str)> {
     let mut all = EXAMPLES.to_vec();
+    // These name their volumes by an operation's ID or in the body. `backups` tests them.
+    all.retain(
+        |(method, path)| match path.strip_prefix("/swarmr/v1/volume-operations") {
+            Some(rest) => *method == "GET" && rest.is_empty(),
+            None => true,
+        },
+    );
     all.sort_by_key(|it| (is_write(*it), it.0 == "DELETE"));
     all
 }

@@ -711,6 +711,7 @@ fn volumes() -> Vec<Endpoint> {
                 .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
                 .flag("force", "Restore even if the volume is not empty.")
                 .flag("only", "Restores it even if a task writes to other volumes too.")
+                .text("timeout", "How long each service may take to start afterwards. By default, 10m.")
                 .number("strip-components", "Removes this many folders from each path. Required if the archive has one top folder and no entry for its root.")
                 .accepts_file()
                 .returns::<VolumeRestored>()),

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::format::age;
-use swarmr_api_types::operation::{Operation, OperationKind};
+use swarmr_api_types::operation::{Operation, OperationCreate, OperationKind};
 use swarmr_client::api;
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
@@ -68,7 +68,7 @@ pub(crate) struct WaitArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Volumes whose content was being replaced get it back. Once the services are starting, the \
+    after_help = "Volumes whose content was being replaced get it back. Once all have been replaced, the \
     data stays as it is, and the operation only stops waiting for them. A failover is never undone."
 )]
 pub(crate) struct CancelArgs {
@@ -139,6 +139,15 @@ pub(crate) fn table(
     Ok(format::list(COLUMNS, &rows, options)?)
 }
 
+/// Requests an operation that always has something to do.
+pub(crate) async fn begin(
+    context: &Context,
+    create: &OperationCreate,
+) -> Result<Operation, Failure> {
+    let begun = context.client.create_operation(create).await?;
+    begun.ok_or_else(|| Failure::error("the daemon did not report the operation that it began"))
+}
+
 /// Watches an operation, and succeeds only if it does and its services are back. With `--detach`, it
 /// returns once the work on the data has succeeded. Whatever ends the wait, the operation continues.
 pub(crate) async fn follow(context: &Context, id: u64, flags: &WaitFlags) -> Result<(), Failure> {
@@ -152,10 +161,7 @@ pub(crate) async fn follow_with(
     flags: &WaitFlags,
     report_work: impl FnOnce(&Operation) -> Result<(), Failure>,
 ) -> Result<Operation, Failure> {
-    let hint = format!(
-        "\"swarmr operation wait {id}\" follows it, and \"swarmr operation cancel {id}\" cancels it."
-    );
-    let wait = Wait::new("the operation", hint, &flags.progress());
+    let wait = new_wait(id, flags);
     let mut operation = watch(context, id, &wait, Operation::has_worked).await?;
     for warning in &operation.warnings {
         context.say(&format!("warning: {warning}"));
@@ -170,6 +176,28 @@ pub(crate) async fn follow_with(
     if !flags.detach && !operation.has_result() {
         operation = watch(context, id, &wait, Operation::has_result).await?;
     }
+    outcome(context, operation).await
+}
+
+/// Like [`follow`], for an operation whose work and warnings have been reported already.
+pub(crate) async fn follow_services(
+    context: &Context,
+    id: u64,
+    quiet: bool,
+) -> Result<(), Failure> {
+    let wait = new_wait(id, &WaitFlags::new(false, quiet, None));
+    let operation = watch(context, id, &wait, Operation::has_result).await?;
+    outcome(context, operation).await.map(drop)
+}
+
+fn new_wait(id: u64, flags: &WaitFlags) -> Wait {
+    let hint = format!(
+        "\"swarmr operation wait {id}\" follows it, and \"swarmr operation cancel {id}\" cancels it."
+    );
+    Wait::new("the operation", hint, &flags.progress())
+}
+
+async fn outcome(context: &Context, operation: Operation) -> Result<Operation, Failure> {
     if operation.error.is_empty() {
         Ok(operation)
     } else {

@@ -274,6 +274,11 @@ impl Plan {
             .filter(|it| it.blocks_deployments() && !self.request.options.supersede)
     }
 
+    /// Returns whether the release replaces whatever has not finished.
+    pub const fn supersedes(&self) -> bool {
+        self.request.options.supersede
+    }
+
     /// Returns the release that is already deploying the same specs, as after an interrupted command.
     pub fn identical_release(&self) -> Option<&StackRelease> {
         let is_same = !self.has_changes() && !self.request.options.always_roll_back;

@@ -86,14 +86,6 @@ impl Operation {
     }
 
     #[must_use]
-    pub fn awaiting_completion(self) -> Self {
-        Self {
-            awaits_completion: true,
-            ..self
-        }
-    }
-
-    #[must_use]
     pub fn failing_on_crash_loop(self) -> Self {
         Self {
             fails_on_crash_loop: true,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use swarmr_api_types::volume_archive::VolumeRestored;
 use swarmr_io::framing;
 use swarmr_protocol::volume::{ArchiveMessage, Quiesce};
-use swarmr_spec::NodeId;
+use swarmr_spec::{Nanos, NodeId};
 use swarmr_state::Feature;
 use swarmr_state::objects::volume::{
     OperationPhase, OperationStep, RestoreSource, VolumeAction, VolumeRestore, Work,
@@ -41,6 +41,8 @@ pub struct RestoreOptions<'a> {
     pub force: bool,
     /// Restore it although its tasks write to other volumes too.
     pub only: bool,
+    /// How long each service may take to start.
+    pub timeout: Option<Nanos>,
 }
 
 /// Returns once the volume has the archive's content. Its services may still be starting.
@@ -68,6 +70,7 @@ pub async fn restore_archive(
     }
     let request = OperationRequest {
         stop: options.stop,
+        timeout: options.timeout,
         ..OperationRequest::new(Work::Restore(restore_of(&state, volumes, options.force)))
     };
     drop(state);

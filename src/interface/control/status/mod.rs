@@ -14,6 +14,7 @@ mod ingresses;
 mod loops;
 mod namespaces;
 mod nodes;
+mod operations;
 pub(crate) mod protection;
 mod readiness;
 mod routes;
@@ -216,6 +217,7 @@ fn describe_objects(state: &State, report: &mut StatusReport) {
     volumes::describe_volumes(state, report);
     protection::describe_volumes(state, report);
     drills::describe(state, report);
+    operations::describe(state, report);
     namespaces::describe_quotas(state, report);
     namespaces::describe_selectors(state, report);
     documents::describe(state, report);

@@ -29,6 +29,13 @@ impl State {
         }
     }
 
+    /// Returns the named volumes that a stack's services mount.
+    pub fn mounted_volumes(&self, stack: &str) -> BTreeSet<String> {
+        let services = self.stack_services(stack);
+        let slots = services.flat_map(|it| self.slot_volumes(it.id, &it.spec));
+        slots.flatten().map(|used| used.name).collect()
+    }
+
     /// Returns what runs now, and must therefore run after the work.
     pub fn operation_members(&self, spec: &OperationSpec, now: Timestamp) -> Members {
         let work = &spec.work;

@@ -13,6 +13,9 @@ use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns, ListOptions};
 
+/// `swarmr operation ls` has the older ones.
+const OPERATIONS_MAX: usize = 10;
+
 const COLUMNS: Columns = Columns {
     default: "{{.Release}}\t{{.Created}}\t{{.Author}}\t{{.Commit}}\t{{.Cause}}\t{{.Status}}\t{{.Message}}",
     quiet: "{{.Release}}",
@@ -63,7 +66,32 @@ pub(super) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Fail
     };
     let now = context.now();
     let rows: Vec<Data> = releases.iter().map(|it| row(it, now)).collect();
-    context.print(&format::list(COLUMNS, &rows, options)?)
+    context.print(&format::list(COLUMNS, &rows, options)?)?;
+    // Scripts read the list of releases, so the operations are a note on standard error.
+    if args.format.is_none() && !args.quiet {
+        let operations = client.operations(&[("stack", stack.as_str())]).await?;
+        for it in operations.iter().flatten().take(OPERATIONS_MAX) {
+            let author = if it.author.is_empty() {
+                "the cluster"
+            } else {
+                it.author.as_str()
+            };
+            let error = if it.error.is_empty() {
+                String::new()
+            } else {
+                format!(": {}", it.error)
+            };
+            context.say(&format!(
+                "operation {}: {} of {} by {author}, {}, {}{error}",
+                it.id,
+                it.kind.word(),
+                it.volume_names(),
+                age::ago(it.requested_at, now),
+                it.status()
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn row(release: &StackRelease, now: Timestamp) -> Data {

@@ -8,7 +8,7 @@ use swarmr_spec::TaskId;
 
 use crate::connect::context::Context;
 use crate::output::frames::next_frame;
-use crate::output::{SafeText, safe_format, word};
+use crate::output::{SafeText, safe_format};
 
 const LOG_LINES: &str = "20";
 const LOG_DEADLINE: Duration = Duration::from_secs(10);
@@ -18,20 +18,6 @@ pub(crate) async fn log_tail(context: &Context, task: TaskId) -> Option<SafeText
     tokio::time::timeout(LOG_DEADLINE, read(context, &task.to_string()))
         .await
         .ok()?
-}
-
-/// Applies [`log_tail`] to a service's newest failed task.
-pub(crate) async fn failed_task_log(context: &Context, service: &str) -> Option<SafeText> {
-    let filter = [("service".to_owned(), service.to_owned())];
-    let tasks = context
-        .call(api::tasks::list().filters(&filter))
-        .await
-        .ok()?;
-    let failed = tasks
-        .iter()
-        .filter(|task| word(&task.status.state) == "failed");
-    let task = failed.max_by_key(|task| task.meta.created_at)?.id;
-    log_tail(context, task).await
 }
 
 async fn read(context: &Context, task: &str) -> Option<SafeText> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::format::age;
+use swarmr_api_types::operation::Operation;
 use swarmr_api_types::release::{
     ReleaseFailure, ReleaseFailureKind, ReleaseStatus, RollbackStatus, StackRelease,
 };
@@ -22,6 +23,11 @@ use crate::progress::{POLL_PERIOD, RETRY_TIMEOUT};
 
 /// How often in a row a plan may be outdated by the time that it is applied.
 pub(super) const ATTEMPTS: usize = 20;
+
+/// One that has failed already may need the release as its remedy.
+fn is_starting_services(operation: &Operation) -> bool {
+    operation.has_worked() && operation.error.is_empty()
+}
 
 /// One run of `stack deploy`, `stack diff`, `stack rollback` or `stack restore`.
 pub(super) struct ReleaseCommand<'a> {
@@ -69,7 +75,16 @@ impl ReleaseCommand<'_> {
         let deadline = self.deadline();
         let mut attempts = 0;
         loop {
+            let is_starting = self
+                .wait_for_operations(deadline, |it| it.blocks_deployments)
+                .await?;
             let plan = make_plan().await?;
+            // The release would end the operation before its services are back.
+            if is_starting && !plan.supersedes() {
+                self.wait_for_operations(deadline, is_starting_services)
+                    .await?;
+                continue;
+            }
             let number = if self.mode == DeployMode::DryRun {
                 if let Some(ahead) = plan.release_ahead() {
                     self.context.say(&format!(
@@ -92,6 +107,7 @@ impl ReleaseCommand<'_> {
                         sleep(POLL_PERIOD).await;
                         continue;
                     }
+                    Err(_) if attempts < ATTEMPTS && self.is_blocked().await => continue,
                     applied => Some(applied?),
                 }
             } else {
@@ -137,6 +153,49 @@ impl ReleaseCommand<'_> {
                 "the specs are up to date, but these services have not converged: {}",
                 unconverged.join(", ")
             ));
+        }
+    }
+
+    /// The cluster refuses a release that does not fit, so an error here counts as no operation.
+    async fn operations(&self) -> Vec<Operation> {
+        let query = [("stack", self.stack), ("active", "true")];
+        let listed = self.context.client.operations(&query).await;
+        listed.ok().flatten().unwrap_or_default()
+    }
+
+    async fn is_blocked(&self) -> bool {
+        let operations = self.operations().await;
+        operations.iter().any(|it| it.blocks_deployments)
+    }
+
+    /// Waits while an operation on the stack's volumes is ahead. Returns whether one is starting services.
+    async fn wait_for_operations(
+        &self,
+        deadline: Option<Instant>,
+        is_ahead: fn(&Operation) -> bool,
+    ) -> Result<bool, Failure> {
+        if self.mode == DeployMode::DryRun {
+            return Ok(false);
+        }
+        let mut shown = None;
+        loop {
+            let operations = self.operations().await;
+            let Some(ahead) = operations.iter().rfind(|it| is_ahead(it)) else {
+                return Ok(operations.iter().any(is_starting_services));
+            };
+            let (kind, id) = (ahead.kind.word(), ahead.id);
+            let hint = format!("\"swarmr operation cancel {id}\" cancels it");
+            if shown.replace(id) != Some(id) {
+                let volumes = ahead.volume_names();
+                self.context
+                    .say(&format!("waiting for {kind} {id} of {volumes}; {hint}"));
+            }
+            if deadline.is_some_and(|it| Instant::now() >= it) {
+                let message =
+                    format!("timed out: {kind} {id} has not finished, so nothing was changed");
+                return Err(Failure::new(Exit::TimedOut, message).next(format!("{hint}.")));
+            }
+            sleep(POLL_PERIOD).await;
         }
     }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use futures::{Stream, stream};
 use hyper::Method;
+use swarmr_api_types::operation::OPERATION_ID_HEADER;
 use swarmr_api_types::volume_archive::{VolumeRestored, WARNING_HEADER};
 use swarmr_client::{Streamed, api};
 use tempfile::NamedTempFile;
@@ -16,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::restore::RestoreArgs;
-use super::resume::Restored;
+use crate::commands::operation;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
@@ -43,15 +44,8 @@ pub(crate) struct BackupArgs {
 
 pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("pause", args.pause)];
-    let path = request_target(
-        context,
-        &args.name,
-        "backup",
-        args.node.as_deref(),
-        flags,
-        None,
-    )
-    .await?;
+    let node = args.node.as_deref();
+    let path = request_target(context, &args.name, "backup", node, &flags, Vec::new()).await?;
     let file = args
         .output
         .as_deref()
@@ -65,6 +59,8 @@ pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Fa
         if let Some(warning) = archive.header(WARNING_HEADER) {
             context.say(&format!("warning: {warning}"));
         }
+        let id = archive.header(OPERATION_ID_HEADER);
+        let id: Option<u64> = id.and_then(|it| it.parse().ok());
         while let Some(chunk) = archive
             .next()
             .await
@@ -72,17 +68,24 @@ pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Fa
         {
             output.write(&chunk)?;
         }
-        Ok::<(), Failure>(())
+        Ok::<_, Failure>(id)
     };
-    match file {
+    let id = match file {
         // Catch signals, so that the temporary file is removed.
         Some(_) => tokio::select! {
             downloaded = download => downloaded?,
             () = interrupted() => return Err(incomplete_backup_failure(&args, &"interrupted")),
         },
         None => download.await?,
+    };
+    output.finish()?;
+    match id {
+        Some(id) => {
+            let back = operation::follow_services(context, id, true).await;
+            back.map_err(|failure| failure.about("the archive is complete"))
+        }
+        None => Ok(()),
     }
-    output.finish()
 }
 
 fn incomplete_backup_failure(args: &BackupArgs, error: &impl std::fmt::Display) -> Failure {
@@ -91,7 +94,7 @@ fn incomplete_backup_failure(args: &BackupArgs, error: &impl std::fmt::Display) 
         args.name
     ));
     failure.next(if args.stop {
-        "The manager's log has the reason. Check with \"swarmr service ls\" that the services run again."
+        "\"swarmr operation ls\" shows the reason, and whether the services run again."
     } else {
         "The manager's log has the reason."
     })
@@ -111,14 +114,25 @@ pub(crate) async fn interrupted() {
     }
 }
 
+/// Returns the operation that starts the services, if there is one.
 pub(super) async fn restore(
     context: &Context,
     name: &str,
     args: &RestoreArgs,
-) -> Result<Restored, Failure> {
-    let flags = [("stop", args.stop), ("force", args.force)];
+) -> Result<Option<u64>, Failure> {
+    let flags = [
+        ("stop", args.stop),
+        ("force", args.force),
+        ("only", args.only),
+    ];
+    let mut values = Vec::new();
+    values.extend((args.strip_components).map(|count| ("strip-components", count.to_string())));
+    values.extend(
+        args.wait_timeout
+            .map(|limit| ("timeout", limit.to_string())),
+    );
     let node = args.node.as_deref();
-    let path = request_target(context, name, "restore", node, flags, args.strip_components).await?;
+    let path = request_target(context, name, "restore", node, &flags, values).await?;
     let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
     let input_name = file.unwrap_or(Path::new("standard input"));
     let input: Box<dyn Read + Send> = match file {
@@ -146,11 +160,7 @@ pub(super) async fn restore(
         "restored volume {name} on node {}\n",
         restored.hostname
     ))?;
-    Ok(Restored {
-        volume: name.to_owned(),
-        node: Some(restored.node_id),
-        backup: None,
-    })
+    Ok(restored.operation)
 }
 
 /// Builds the URL of a backup or restore request.
@@ -159,18 +169,15 @@ async fn request_target(
     name: &str,
     verb: &str,
     node: Option<&str>,
-    flags: [(&str, bool); 2],
-    strip_components: Option<u32>,
+    flags: &[(&str, bool)],
+    mut values: Vec<(&str, String)>,
 ) -> Result<String, Failure> {
-    let strip = strip_components.map(|count| count.to_string());
-    let node = match node {
-        Some(node) => Some(context.node_name(node).await?),
-        None => None,
-    };
-    let set = flags.into_iter().filter(|(_, is_set)| *is_set);
-    let mut query: Vec<(&str, &str)> = set.map(|(flag, _)| (flag, "1")).collect();
-    query.extend(node.as_deref().map(|node| ("node", node)));
-    query.extend(strip.as_deref().map(|count| ("strip-components", count)));
+    if let Some(node) = node {
+        values.push(("node", context.node_name(node).await?));
+    }
+    let set = flags.iter().filter(|(_, is_set)| *is_set);
+    let mut query: Vec<(&str, &str)> = set.map(|(flag, _)| (*flag, "1")).collect();
+    query.extend(values.iter().map(|(key, value)| (*key, value.as_str())));
     Ok(api::volumes::action(name, verb).query(&query).target())
 }
 

@@ -2,16 +2,19 @@
 
 use clap::Args;
 use swarmr_api_types::format::{age, word};
+use swarmr_api_types::operation::OperationCreate;
 use swarmr_api_types::volume::DeletedVolume;
 use swarmr_client::api;
 
-use super::{post, resume};
+use super::post;
+use crate::commands::operation;
 use crate::commands::volume_names::VolumeNames;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::size_or_unknown;
+use crate::progress::WaitFlags;
 
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Node}}\t{{.Reason}}\t{{.Size}}\t{{.Deleted}}\t{{.KeptFor}}",
@@ -67,9 +70,18 @@ pub(super) async fn list(
 }
 
 pub(super) async fn undelete(context: &Context, args: &UndeleteArgs) -> Result<(), Failure> {
-    let mut query = vec![("force", if args.force { "1" } else { "0" })];
-    query.extend(args.id.as_deref().map(|id| ("id", id)));
-    post(context, &args.volume, "undelete", &query).await?;
-    resume::after_undelete(context, &args.volume).await?;
+    if context.client.has_operations().await? {
+        let create = OperationCreate::Undelete {
+            volume: args.volume.clone(),
+            id: args.id.clone(),
+            force: args.force,
+        };
+        let begun = operation::begin(context, &create).await?;
+        operation::follow(context, begun.id, &WaitFlags::new(true, true, None)).await?;
+    } else {
+        let mut query = vec![("force", if args.force { "1" } else { "0" })];
+        query.extend(args.id.as_deref().map(|id| ("id", id)));
+        post(context, &args.volume, "undelete", &query).await?;
+    }
     context.print(&format!("{}\n", args.volume))
 }

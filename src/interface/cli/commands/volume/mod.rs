@@ -2,12 +2,12 @@
 
 mod archive;
 mod deleted;
+mod level5;
 mod list;
 mod moving;
 mod names;
 mod replicas;
 mod restore;
-mod resume;
 mod update;
 
 use clap::{Args, Subcommand};
@@ -123,10 +123,10 @@ impl VolumeCommand {
             Self::Move(args) => vec![&mut args.volume],
             Self::Bind(args) => vec![&mut args.volume],
             Self::Backup(args) => vec![&mut args.name],
-            Self::Restore(args) => args.name.iter_mut().collect(),
+            Self::Restore(args) => args.names.iter_mut().collect(),
             Self::Update(args) => vec![&mut args.volume],
             Self::Sync(args) => vec![&mut args.volume],
-            Self::Failover(args) => vec![&mut args.volume],
+            Self::Failover(args) => args.volumes.iter_mut().collect(),
         }
     }
 }

@@ -1,17 +1,18 @@
 //! `swarmr volume sync` and `swarmr volume failover`.
 
 use clap::Args;
-use swarmr_api_types::Task;
 use swarmr_api_types::format::age;
+use swarmr_api_types::operation::{OperationCreate, VolumeFailover};
 use swarmr_api_types::protection::{FailoverPlan, RequestOutcome};
-use swarmr_api_types::task_reason::TaskReason;
 use swarmr_client::api;
-use swarmr_spec::{Nanos, NodeId};
+use swarmr_spec::Nanos;
 
+use super::{bound_to, level5};
+use crate::commands::operation;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-use crate::output::{SafeText, safe_format, word};
-use crate::progress::{self, Line, Operation, Step, Wait, WaitFlags};
+use crate::output::{SafeText, safe_format};
+use crate::progress::{Line, Step, Wait, WaitFlags};
 
 #[derive(Debug, Args)]
 #[command(
@@ -31,8 +32,12 @@ pub(crate) struct SyncArgs {
     use \"swarmr volume move\", which loses nothing."
 )]
 pub(crate) struct FailoverArgs {
-    /// Volume name
-    pub(super) volume: String,
+    /// Volume names
+    #[arg(value_name = "VOLUME", required_unless_present = "from")]
+    pub(super) volumes: Vec<String>,
+    /// Fail over every volume that is bound to this node
+    #[arg(long, value_name = "NODE", conflicts_with = "volumes")]
+    from: Option<String>,
     /// Node whose replica to use: an ID, a name, or "self" [default: the one with the newest]
     #[arg(long)]
     node: Option<String>,
@@ -91,42 +96,116 @@ pub(super) async fn sync(context: &Context, args: &SyncArgs) -> Result<(), Failu
 }
 
 pub(super) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(), Failure> {
-    let name = &args.volume;
-    let client = &context.client;
+    let (plans, mut failures) = plan_failovers(context, args).await?;
+    if plans.is_empty() {
+        return Failure::join(failures);
+    }
+    if !args.yes {
+        for (_, plan) in &plans {
+            context.print(&describe(plan))?;
+        }
+        for failure in failures {
+            context.say(&format!("warning: {failure}"));
+        }
+        let failure = Failure::new(Exit::Denied, "nothing was changed: a failover loses writes");
+        return Err(failure.next("Add --yes to accept that."));
+    }
+    if context.client.has_operations().await? {
+        failures.extend(fail_over(context, plans, args).await.err());
+    } else {
+        for (name, plan) in &plans {
+            let done = level5::fail_over(context, name, plan, args.force, &args.wait).await;
+            failures.extend(done.err());
+        }
+    }
+    Failure::join(failures)
+}
+
+/// Returns a volume and the plan of each group. With `--from`, a volume that cannot fail over keeps no other
+/// from it, and its refusal is returned too.
+async fn plan_failovers(
+    context: &Context,
+    args: &FailoverArgs,
+) -> Result<(Vec<(String, FailoverPlan)>, Vec<Failure>), Failure> {
     let node = match &args.node {
         Some(node) => Some(context.node_name(node).await?),
         None => None,
     };
-    let plan = client
-        .plan_failover(name, node.as_deref(), args.force)
-        .await?;
-    if let Some(time) = plan.newer_backup {
-        context.say(&format!("warning: the backup of {time} is newer than the replica, so \"swarmr volume restore\" loses fewer writes; after a failover, that backup is kept"));
+    let mut names = args.volumes.clone();
+    if let Some(from) = &args.from {
+        let bound = bound_to(context, &context.node_name(from).await?).await?;
+        names.extend(bound.into_iter().map(|(name, _)| name));
+        names.retain(|name| context.scope.contains(name));
+        if names.is_empty() {
+            let message = format!("no volume is bound to node {from}");
+            let failure = Failure::new(Exit::NotFound, message);
+            return Err(failure.next("\"swarmr volume ls\" shows the volumes' nodes."));
+        }
     }
-    if !args.yes {
-        context.print(&describe(&plan))?;
-        let failure = Failure::new(Exit::Denied, "nothing was changed: a failover loses writes");
-        return Err(failure.next("Add --yes to accept that."));
+    let mut plans: Vec<(String, FailoverPlan)> = Vec::new();
+    let mut failures = Vec::new();
+    for name in names {
+        if plans.iter().any(|(_, plan)| plan.volumes.contains(&name)) {
+            continue;
+        }
+        let client = &context.client;
+        match client
+            .plan_failover(&name, node.as_deref(), args.force)
+            .await
+        {
+            Ok(plan) => {
+                if let Some(time) = plan.newer_backup {
+                    context.say(&format!("warning: the backup of {time} is newer than the replica of {name}, so \"swarmr volume restore\" loses fewer writes; after a failover, that backup is kept"));
+                }
+                plans.push((name, plan));
+            }
+            Err(error) if args.from.is_some() => failures.push(error.into()),
+            Err(error) => return Err(error.into()),
+        }
     }
-    let before = context.call(api::volumes::inspect(name)).await?;
-    let plan = client.fail_over(name, &plan, args.force).await?;
-    context.print(&describe(&plan))?;
-    context.print(&format!(
-        "failed over volume {name} to node {} with the snapshot of {}\n",
-        plan.to, plan.snapshot_at
-    ))?;
+    Ok((plans, failures))
+}
+
+async fn fail_over(
+    context: &Context,
+    plans: Vec<(String, FailoverPlan)>,
+    args: &FailoverArgs,
+) -> Result<(), Failure> {
+    let confirmed = plans.iter().map(|(name, plan)| VolumeFailover {
+        name: name.clone(),
+        node: Some(plan.to_id.to_string()),
+        not_before: Some(plan.snapshot_at),
+    });
+    let create = OperationCreate::Failover {
+        volumes: confirmed.collect(),
+        force: args.force,
+    };
+    let begun = operation::begin(context, &create).await?;
+    for (name, mut plan) in plans {
+        // The replica may have been updated since the plan.
+        let applied = begun.volumes.iter().find(|it| it.name == name);
+        if let Some(time) = applied.and_then(|it| it.time) {
+            plan.lost = Nanos(plan.lost.0 - (time - plan.snapshot_at).0);
+            plan.snapshot_at = time;
+        }
+        report_failover(context, &name, &plan)?;
+    }
     if args.wait.detach {
         return Ok(());
     }
-    let hint = format!("\"swarmr volume inspect {name}\" and \"swarmr status\" show its progress.");
-    let wait = Wait::new("the failover", hint, &args.wait.progress());
-    for volume in &plan.volumes {
-        wait_for_promotion(context, volume, &plan, &wait).await?;
-    }
-    for service in &plan.services {
-        wait_for_service(context, service, before.node_id, &wait).await?;
-    }
-    Ok(())
+    operation::follow(context, begun.id, &args.wait).await
+}
+
+pub(super) fn report_failover(
+    context: &Context,
+    name: &str,
+    plan: &FailoverPlan,
+) -> Result<(), Failure> {
+    context.print(&describe(plan))?;
+    context.print(&format!(
+        "failed over volume {name} to node {} with the snapshot of {}\n",
+        plan.to, plan.snapshot_at
+    ))
 }
 
 fn describe(plan: &FailoverPlan) -> SafeText {
@@ -147,80 +226,6 @@ fn round_up_to_seconds(length: Nanos) -> Nanos {
     Nanos::from_secs(length.0.max(0).saturating_add(second - 1) / second)
 }
 
-async fn wait_for_service(
-    context: &Context,
-    name: &str,
-    old_node: Option<NodeId>,
-    wait: &Wait,
-) -> Result<(), Failure> {
-    let service = context.call(api::services::inspect(name)).await?;
-    if service.spec.mode.is_job() {
-        return Ok(());
-    }
-    // Until the planner has replaced them, the old tasks would pass for a converged service.
-    let filters = [("service".to_owned(), service.id.to_string())];
-    let is_old = |task: &Task| task.node_id == old_node && word(&task.desired_state) == "running";
-    wait.until(async || {
-        let tasks = context.call(api::tasks::list().filters(&filters)).await?;
-        Ok(if tasks.iter().any(is_old) {
-            waiting(name, "replacing its tasks")
-        } else {
-            Step::Done(())
-        })
-    })
-    .await?;
-    let operation = Operation::update(service.update_status);
-    progress::wait(context, name, operation, &wait.remaining()).await
-}
-
-/// Returns a task for which the new node has reported why it has not started.
-async fn blocked_task(context: &Context, plan: &FailoverPlan) -> Result<Option<Task>, Failure> {
-    for service in &plan.services {
-        let filters = [("service".to_owned(), service.clone())];
-        for task in context.call(api::tasks::list().filters(&filters)).await? {
-            if task.node_id == Some(plan.to_id)
-                && matches!(word(&task.desired_state).as_str(), "ready" | "running")
-                && !task.status.err.is_empty()
-            {
-                return Ok(Some(task));
-            }
-        }
-    }
-    Ok(None)
-}
-
-/// Waits until the node has made its replica the volume, which it also does if no task runs.
-async fn wait_for_promotion(
-    context: &Context,
-    name: &str,
-    plan: &FailoverPlan,
-    wait: &Wait,
-) -> Result<(), Failure> {
-    let reason = format!("waiting for node {} to promote its replica", plan.to);
-    let poll = async || {
-        let volume = context.call(api::volumes::inspect(name)).await?;
-        let is_pending = volume.last_failover.as_ref().is_some_and(|it| it.pending);
-        if !is_pending {
-            return Ok(Step::Done(Ok(volume)));
-        }
-        Ok(match blocked_task(context, plan).await? {
-            Some(task) if task.reason() == Some(TaskReason::UnusableReplica) => {
-                Step::Done(Err(Failure::error(task.status.err)))
-            }
-            task => waiting(name, task.as_ref().map_or(&reason, |it| &it.status.err)),
-        })
-    };
-    let volume = wait.until(poll).await??;
-    if volume.node_id == Some(plan.to_id) && !volume.is_lost() {
-        return Ok(());
-    }
-    let message = format!(
-        "volume {name} is not on node {} after the failover",
-        plan.to
-    );
-    Err(Failure::error(message).next("\"swarmr volume ls\" and \"swarmr status\" show its state."))
-}
-
-fn waiting<T>(name: &str, reason: &str) -> Step<T> {
+pub(super) fn waiting<T>(name: &str, reason: &str) -> Step<T> {
     Step::Waiting(vec![Line::plain(name, reason.to_owned())])
 }

@@ -4,23 +4,25 @@ use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
+use swarmr_api_types::operation::{Operation, OperationCreate};
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
-use swarmr_api_types::volume::VolumeList;
+use swarmr_api_types::volume::{Volume, VolumeList};
 use swarmr_client::api;
+use swarmr_spec::{Nanos, Timestamp, parse};
 
 use super::archive;
-use super::resume::{self, Restored, ResumeFlags};
 use crate::commands::backup::{self, short_id};
+use crate::commands::operation;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-use crate::progress::{Line, ProgressRenderer};
+use crate::progress::WaitFlags;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("stored").args(["from", "lost"]).multiple(true)))]
 pub(crate) struct RestoreArgs {
-    /// Volume name
+    /// Volume names; several are restored together, from backups of one instant
     #[arg(value_name = "VOLUME", required_unless_present = "lost")]
-    pub(super) name: Option<String>,
+    pub(super) names: Vec<String>,
     /// Node to restore the volume on [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     pub(super) node: Option<String>,
@@ -49,7 +51,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, requires = "from", conflicts_with = "time", value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
     /// Restore every volume whose node was removed or has lost it, on a node that can run its tasks
-    #[arg(long, conflicts_with_all = ["name", "node", "source", "id"])]
+    #[arg(long, conflicts_with_all = ["names", "node", "source", "id"])]
     lost: bool,
     /// Stop all tasks of the services that use the volume, and start them again afterwards
     #[arg(long)]
@@ -57,17 +59,62 @@ pub(crate) struct RestoreArgs {
     /// Replace the content of a volume that is not empty
     #[arg(short, long)]
     pub(super) force: bool,
-    #[command(flatten)]
-    resume: ResumeFlags,
+    /// Restore only these volumes, although their tasks write to others too
+    #[arg(long)]
+    pub(super) only: bool,
+    /// Exit once the data is restored; the cluster still repeats migrations and starts the services
+    #[arg(short, long)]
+    detach: bool,
+    /// Maximum time that each service may take to start [default: 10m, and no limit for a migration]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "detach")]
+    pub(super) wait_timeout: Option<Nanos>,
 }
 
 pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
-    let restored = match &args.name {
-        None => return restore_lost(context, args).await,
-        Some(name) if args.from.is_some() => restore_backup(context, name, args).await?,
-        Some(name) => archive::restore(context, name, args).await?,
+    let id = match &args.names[..] {
+        [] => return restore_lost(context, args).await,
+        names if args.from.is_some() => restore_backups(context, names, args).await?,
+        [name] => archive::restore(context, name, args).await?,
+        _ => {
+            return Err(Failure::usage(
+                "a tar archive has one volume: name one, or restore backups with --from",
+            ));
+        }
     };
-    resume::run(context, &restored, &args.resume).await
+    wait_for_services(context, id, args).await
+}
+
+async fn wait_for_services(
+    context: &Context,
+    id: Option<u64>,
+    args: &RestoreArgs,
+) -> Result<(), Failure> {
+    match id {
+        _ if args.detach => {}
+        Some(id) => operation::follow_services(context, id, false).await?,
+        None if args.stop => context.say(
+            "warning: below format level 6, a restore neither waits for services nor repeats migrations; \
+             see \"swarmr status\"",
+        ),
+        None => {}
+    }
+    Ok(())
+}
+
+/// Volumes that share a service are restored together, so that it starts once.
+fn lost_groups(volumes: Vec<Volume>, together: bool) -> Vec<Vec<String>> {
+    let mut groups: Vec<Vec<Volume>> = Vec::new();
+    for volume in volumes {
+        let shares_service = |group: &mut Vec<Volume>| {
+            let mut services = group.iter().flat_map(|it| &it.services);
+            together && services.any(|it| volume.services.contains(it))
+        };
+        let mut joined = Vec::from_iter(groups.extract_if(.., shares_service).flatten());
+        joined.push(volume);
+        groups.push(joined);
+    }
+    let names = |group: Vec<Volume>| Vec::from_iter(group.into_iter().map(|it| it.name));
+    groups.into_iter().map(names).collect()
 }
 
 async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
@@ -80,19 +127,21 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
         );
     }
     let mut failures = Vec::new();
+    let (restorable, unprotected): (Vec<_>, Vec<_>) = volumes
+        .into_iter()
+        .partition(|it| it.backups.is_some() || args.from.is_some());
+    for volume in unprotected {
+        let message = format!("volume {} is lost, and has no backup policy", volume.name);
+        failures.push(Failure::error(message).next(
+            "Use --from if it was backed up earlier. \"swarmr volume release\" gives up its data.",
+        ));
+    }
     let mut restored = Vec::new();
-    for volume in &volumes {
-        let name = &volume.name;
-        if volume.backups.is_none() && args.from.is_none() {
-            let message = format!("volume {name} is lost, and has no backup policy");
-            failures.push(Failure::error(message).next(
-                "Use --from if it was backed up earlier. \"swarmr volume release\" gives up its data.",
-            ));
-        } else {
-            match restore_backup(context, name, args).await {
-                Ok(volume) => restored.push(volume),
-                Err(failure) => failures.push(failure.about(name)),
-            }
+    for names in lost_groups(restorable, context.client.has_operations().await?) {
+        match restore_backups(context, &names, args).await {
+            Ok(id) => restored.push(id),
+            Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+            Err(failure) => failures.push(failure.about(&names.join(", "))),
         }
     }
     let mut remaining = backup::mounts(context).await?;
@@ -108,8 +157,8 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
             row.backup_name
         )));
     }
-    for volume in &restored {
-        match resume::run(context, volume, &args.resume).await {
+    for id in restored {
+        match wait_for_services(context, id, args).await {
             Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
             result => failures.extend(result.err()),
         }
@@ -117,11 +166,12 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
     Failure::join(failures)
 }
 
-async fn restore_backup(
+/// Returns once the data is restored, with the operation that starts the services, if there is one.
+async fn restore_backups(
     context: &Context,
-    name: &str,
+    names: &[String],
     args: &RestoreArgs,
-) -> Result<Restored, Failure> {
+) -> Result<Option<u64>, Failure> {
     let node = match &args.node {
         Some(node) => context.node_name(node).await?,
         None => String::new(),
@@ -134,47 +184,64 @@ async fn restore_backup(
         node,
         stop: args.stop,
         force: args.force,
-        only: false,
+        only: args.only,
     };
-    let mut renderer = ProgressRenderer::new(false);
-    let mut lines = vec![Line::plain(name, "looking for the backup".to_owned())];
-    renderer.paint(&lines);
-    let mut chosen = None;
-    let show = |event: RestoreEvent| {
-        match event {
-            RestoreEvent::Started { backup, node } => {
-                let id = short_id(&backup.id);
-                lines = vec![Line::plain(
-                    name,
-                    format!("restoring backup {id} on node {node}"),
-                )];
-                chosen = Some(backup);
-            }
-            RestoreEvent::Progress { done, total } if total > 0 => {
-                lines.truncate(1);
-                lines.push(Line::transfer("restored".to_owned(), done, total));
-            }
-            _ => return,
+    if let [name] = names
+        && !context.client.has_operations().await?
+    {
+        return restore_directly(context, name, &request)
+            .await
+            .map(|()| None);
+    }
+    let create = OperationCreate::Restore {
+        volumes: names.to_vec(),
+        backup: request,
+        timeout: args.wait_timeout,
+    };
+    let id = operation::begin(context, &create).await?.id;
+    let report_all = |operation: &Operation| -> Result<(), Failure> {
+        for it in &operation.volumes {
+            let time = it.time.unwrap_or_default();
+            report(context, &it.name, &it.node, &it.source_id, time)?;
         }
-        renderer.paint(&lines);
+        Ok(())
+    };
+    operation::follow_with(context, id, &WaitFlags::new(true, false, None), report_all).await?;
+    Ok(Some(id))
+}
+
+/// For a cluster below format level 6.
+async fn restore_directly(
+    context: &Context,
+    name: &str,
+    request: &BackupRestore,
+) -> Result<(), Failure> {
+    let mut chosen = None;
+    let note = |event: RestoreEvent| {
+        if let RestoreEvent::Started { backup, .. } = event {
+            chosen = Some(backup);
+        }
     };
     let client = &context.client;
-    let restored = client.restore_volume_backup(name, &request, show).await?;
+    let restored = client.restore_volume_backup(name, request, note).await?;
     for warning in &restored.warnings {
         context.say(&format!("warning: {warning}"));
     }
     let backup = chosen.ok_or_else(|| {
         Failure::error("the volume was restored, but the daemon did not report from which backup")
     })?;
+    report(context, name, &restored.hostname, &backup.id, backup.time)
+}
+
+fn report(
+    context: &Context,
+    name: &str,
+    node: &str,
+    backup: &str,
+    time: Timestamp,
+) -> Result<(), Failure> {
     context.print(&format!(
-        "restored volume {name} on node {} from backup {} of {}\n",
-        restored.hostname,
-        short_id(&backup.id),
-        backup.time
-    ))?;
-    Ok(Restored {
-        volume: name.to_owned(),
-        node: Some(restored.node_id),
-        backup: Some((short_id(&backup.id).to_owned(), backup.time)),
-    })
+        "restored volume {name} on node {node} from backup {} of {time}\n",
+        short_id(backup)
+    ))
 }

@@ -17,6 +17,7 @@ use swarmr_http_server::query::Query;
 use swarmr_http_server::reply;
 use swarmr_http_server::upload::Upload;
 use swarmr_protocol::volume::Quiesce;
+use swarmr_spec::parse;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -99,6 +100,8 @@ async fn restore_from(
         stop: query.strict_flag("stop")?,
         force: query.strict_flag("force")?,
         only: query.strict_flag("only")?,
+        timeout: (query.get("timeout").map(parse::duration).transpose())
+            .map_err(|error| ApiError::bad_request(error.to_string()))?,
     };
     let upload = transfer::Upload {
         strip_components: strip_components(query)?,
