@@ -86,7 +86,6 @@ mod volume_archives;
 mod volume_deletion;
 mod volume_names;
 mod volume_operations;
-mod volumes;
 pub(crate) mod volumes;
 mod waiting;
 mod watchdog;
