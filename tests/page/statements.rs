@@ -166,3 +166,26 @@ async fn a_migration_that_failed_its_release_is_not_shown_as_completed() {
         assert!(!page.contains(">completed<"), "{page}");
     }
 }
+
+#[tokio::test]
+async fn a_secret_names_the_services_that_have_returned_to_an_earlier_version() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let file = node.state_dir().with_file_name("key");
+    std::fs::write(&file, "first").unwrap();
+    run(node, &format!("secret create key {}", file.display()));
+    run(
+        node,
+        "service create -q --name web --secret key --update-monitor 100ms web:1",
+    );
+    std::fs::write(&file, "second").unwrap();
+    run(node, &format!("secret update key {}", file.display()));
+    let links = run(node, "ui");
+    let link = links.lines().find(|link| link.starts_with("http://"));
+    let (mut client, code) = UiClient::with_link(link.unwrap());
+    client.sign_in(&code).await.expect(303);
+    let current = page(&client, "/secrets/key").await;
+    assert!(!current.contains("has version"), "{current}");
+    run(node, "service rollback -d web");
+    assert_shows(&page(&client, "/secrets/key").await, &["has version 1"]);
+}

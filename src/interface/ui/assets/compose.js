@@ -20,22 +20,6 @@ form.addEventListener("input", () => {
     timer = setTimeout(check, 400);
 });
 
-// Submitting without a session would lead to the sign-in page, and lose the text. A new session also has a new token.
-let isRenewed = false;
-form.addEventListener("submit", async (event) => {
-    if (isRenewed) return;
-    event.preventDefault();
-    const answer = await fetch(location.pathname).catch(() => null);
-    const token = answer?.ok && /name="token" value="([^"]*)"/.exec(await answer.text());
-    document.getElementById("expired").hidden = answer?.status !== 401;
-    if (answer?.status === 401) return;
-    if (token) form.elements.token.value = token[1];
-    isRenewed = true;
-    // An edit in the meantime has removed the deploy button.
-    if (event.submitter?.isConnected !== false) form.requestSubmit(event.submitter);
-    isRenewed = false;
-});
-
 findings.addEventListener("click", (event) => {
     const link = event.target.closest("[data-line]");
     if (!link) return;

@@ -144,7 +144,8 @@ main.addEventListener("submit", async (event) => {
         const signIn = Object.assign(document.createElement("a"), { href: "/page/login", target: "_blank" });
         signIn.textContent = "Sign in again in another tab";
         link.append("Your session has ended, so nothing was sent. ", signIn, ", and then submit this form again.");
-    } else {
+    } else if (event.submitter?.isConnected !== false) {
+        // Otherwise an edit in the meantime has removed the button.
         checkedForm = form;
         form.requestSubmit(event.submitter);
         checkedForm = null;

@@ -14,8 +14,11 @@ use crate::layout::{Layout, forbidden, naming_hint};
 use crate::parts::path;
 use crate::reply;
 
-/// The role that the API requires to create or change a secret or a config.
-pub(super) const ROLE: ClientRole = ClientRole::Operator;
+/// Returns the role that the API requires to create or change a secret or a config.
+pub(super) fn required_role() -> ClientRole {
+    api::secrets::renew("any").required_role()
+}
+
 const KINDS: [FileKind; 2] = [FileKind::Secret, FileKind::Config];
 
 /// The body of the API request. `SecretSpec` refuses to write its content as JSON.
@@ -28,7 +31,7 @@ struct NewFile<'a> {
 
 pub(crate) fn create_buttons(role: ClientRole) -> Markup {
     html! {
-        @if role >= ROLE {
+        @if role >= required_role() {
             p.buttons {
                 @for kind in KINDS { a.button href=(path(&["new", kind.word()])) { "Create " (kind.word()) } }
             }
@@ -49,8 +52,8 @@ pub(crate) async fn respond(
 ) -> Response<Body> {
     let title = format!("Create a {}", kind.word());
     let api = &ui_user.api_client;
-    if api.role() < ROLE {
-        return forbidden(ui_user, &title, api.role(), ROLE);
+    if api.role() < required_role() {
+        return forbidden(ui_user, &title, api.role(), required_role());
     }
     let layout = Layout::of(ui_user, &title);
     let Some(form) = submitted else {

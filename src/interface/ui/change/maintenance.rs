@@ -34,7 +34,7 @@ impl Change for Maintenance {
     }
 
     fn required_role(&self) -> ClientRole {
-        crate::stack::ROLE
+        api::stacks::begin_maintenance("any").required_role()
     }
 }
 

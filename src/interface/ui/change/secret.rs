@@ -14,7 +14,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::service::Labels;
 use swarmr_state::{Secret, State};
 
-use super::file::{ROLE, content_field, submitted_content};
+use super::file::{content_field, required_role, submitted_content};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::outcome::Subject;
@@ -33,7 +33,7 @@ struct Renewal<'a> {
 }
 
 pub(crate) fn rotate_button(role: ClientRole, name: &str) -> Markup {
-    html! { @if role >= ROLE { a.button href=(path(&["secrets", name, "rotate"])) { "Rotate" } } }
+    html! { @if role >= required_role() { a.button href=(path(&["secrets", name, "rotate"])) { "Rotate" } } }
 }
 
 /// Renders the form or, if it was `submitted`, stores the new version.
@@ -50,8 +50,8 @@ pub(crate) async fn respond(
     };
     let spec = &secret.spec;
     let title = format!("Rotate secret {}", spec.name);
-    if api.role() < ROLE {
-        return forbidden(ui_user, &title, api.role(), ROLE);
+    if api.role() < required_role() {
+        return forbidden(ui_user, &title, api.role(), required_role());
     }
     let stack = spec.labels.get(NAMESPACE).map(String::as_str);
     let stack = stack.filter(|it| state.stack_history(it).is_some());

@@ -11,10 +11,10 @@ use swarmr_http_server::{Body, Query, Refusal};
 
 use swarmr_state::State;
 
-use super::ROLE;
 use super::draft::{Converted, Draft, Mistake};
 use super::page;
 use super::progress::{Progress, ProgressLog, Run, carry_out, outdated_preview, refusal_of};
+use super::required_role;
 use crate::auth::UiUser;
 use crate::layout::Layout;
 use crate::outcome::Subject;
@@ -54,8 +54,8 @@ impl Outcome {
 /// cannot prefill it with anything else.
 pub(crate) async fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
     let role = ui_user.api_client.role();
-    if role < ROLE {
-        let body = html! { p { "You are signed in as " (role) ", but deploying requires the " (ROLE) " role." } };
+    if role < required_role() {
+        let body = html! { p { "You are signed in as " (role) ", but deploying requires the " (required_role()) " role." } };
         return Layout::of(ui_user, "Deploy a stack").answer(StatusCode::OK, body);
     }
     let name = query.get("stack").unwrap_or_default();
@@ -133,9 +133,11 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
 /// Returns why a draft cannot be deployed whatever its files contain.
 fn obstacle(ui_user: &UiUser, state: &State, draft: &Draft) -> Option<Outcome> {
     let role = ui_user.api_client.role();
-    if role < ROLE {
-        let message =
-            format!("you are signed in as {role}, but deploying requires the {ROLE} role");
+    if role < required_role() {
+        let message = format!(
+            "you are signed in as {role}, but deploying requires the {} role",
+            required_role()
+        );
         return Some(Outcome::refused(StatusCode::FORBIDDEN, message));
     }
     let newest = state.newest_release(&draft.name).map(|it| it.number);

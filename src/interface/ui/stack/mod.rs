@@ -10,10 +10,13 @@ pub(crate) mod restore;
 pub(crate) mod rollback;
 pub(crate) mod rotation;
 
+use swarmr_client::api;
 use swarmr_spec::remote::ClientRole;
 
-/// The role that the API requires to change a stack.
-pub(crate) const ROLE: ClientRole = ClientRole::Operator;
+/// Returns the role that the API requires to change a stack.
+pub(crate) fn required_role() -> ClientRole {
+    api::stacks::apply("any").required_role()
+}
 
 /// Returns the prefix of a stack's objects, which determines its namespace.
 pub(crate) fn prefix(stack: &str) -> String {

@@ -54,10 +54,6 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>)
                     " Remove services that are no longer in the file"
                 }
             }
-            p #expired.refusal role="alert" hidden {
-                "Your session has ended. " a href=(path(&[])) target="_blank" { "Sign in again in another tab" }
-                ", and then repeat this step."
-            }
             div.buttons {
                 button name="do" value="plan" { "Preview" }
                 a.button href=(path(&["stacks"])) { "Cancel" }

@@ -6,7 +6,7 @@ use swarmr_client::deploy::{ChangeLog, DeployMode, REMOVAL_TIMEOUT, remove_stack
 use swarmr_http_server::{Body, Query, Refusal};
 
 use super::progress::{Progress, ProgressLog, outdated_preview, refusal_of};
-use super::{ROLE, prefix};
+use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::parts::{path, stack_path};
@@ -20,8 +20,8 @@ pub(crate) async fn respond(
 ) -> Response<Body> {
     let title = format!("Remove stack {stack}");
     let role = ui_user.role_for(&prefix(stack));
-    if role < ROLE {
-        return forbidden(ui_user, &title, role, ROLE);
+    if role < required_role() {
+        return forbidden(ui_user, &title, role, required_role());
     }
     let (mut progress, mut refusal) = run(ui_user, stack, DeployMode::DryRun).await;
     let mut can_apply = refusal.is_none() && !progress.changes.is_empty();

@@ -8,7 +8,7 @@ use swarmr_client::deploy::{ChangeLog, DeployMode, Plan};
 use swarmr_http_server::{Body, Query, Refusal};
 
 use super::progress::{ProgressLog, outdated_preview, refusal_of};
-use super::{ROLE, prefix};
+use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::outcome::Subject;
@@ -35,8 +35,8 @@ pub(crate) async fn respond(
 ) -> Response<Body> {
     let title = format!("Restore stack {stack}");
     let role = ui_user.role_for(&prefix(stack));
-    if role < ROLE {
-        return forbidden(ui_user, &title, role, ROLE);
+    if role < required_role() {
+        return forbidden(ui_user, &title, role, required_role());
     }
     let client = ui_user.api_client.client();
     let planned = Plan::restore(&client, stack, &options(params)).await;

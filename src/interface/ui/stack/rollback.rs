@@ -7,7 +7,7 @@ use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError, older_se
 use swarmr_http_server::{Body, Query, Refusal};
 
 use super::progress::{ProgressLog, Run, carry_out, outdated_preview};
-use super::{ROLE, prefix};
+use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::outcome::Subject;
@@ -23,8 +23,8 @@ pub(crate) async fn respond(
 ) -> Response<Body> {
     let title = format!("Roll back {stack} to release {to}");
     let role = ui_user.role_for(&prefix(stack));
-    if role < ROLE {
-        return forbidden(ui_user, &title, role, ROLE);
+    if role < required_role() {
+        return forbidden(ui_user, &title, role, required_role());
     }
     let mut last = run(ui_user, stack, to, submitted, DeployMode::DryRun).await;
     let is_planned = last.result.is_ok();

@@ -1,7 +1,7 @@
 //! The view of one secret or config. A config's content is shown, a secret's never.
 
 use maud::{Markup, html};
-use swarmr_spec::file::FileKind;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::service::Labels;
 use swarmr_state::objects::meta::Meta;
 use swarmr_state::{Config, Secret};
@@ -10,7 +10,7 @@ use super::files::Users;
 use crate::change::secret::rotate_button;
 use crate::change::{Removal, button};
 use crate::context::ViewContext;
-use crate::parts::{Part, RenderedView, ago, facts, links};
+use crate::parts::{Part, RenderedView, Tone, ago, facts, links, service_link, short_list, state};
 
 /// Maximum number of characters shown of a config.
 const MAX_CHARACTERS: usize = 100_000;
@@ -63,6 +63,7 @@ fn summary(
         (facts(&[
             ("Version", html! { (number) }),
             ("Used by", links(users, "services")),
+            ("Other versions in use", other_versions(ctx, kind, name, number)),
             ("Labels", html! { (labels.join(", ")) }),
             ("Created", ago(meta.created_at, ctx.now)),
             ("Updated", ago(meta.updated_at, ctx.now)),
@@ -73,6 +74,23 @@ fn summary(
         }
     };
     Part::section("summary", "Summary", Some(body))
+}
+
+/// Renders the services that have another version of a file, as after an update that was rolled back.
+fn other_versions(ctx: &ViewContext, kind: FileKind, name: &str, number: u64) -> Markup {
+    let users = ctx.state.services().filter_map(|service| {
+        let mut files = service.spec.files();
+        let used = match files.find(|it| it.kind == kind && it.name == name)?.id {
+            FileId::Secret(id) => ctx.state.secret(id)?.number,
+            FileId::Config(id) => ctx.state.config(id)?.number,
+        };
+        (used != number).then(|| (service.name(), used))
+    });
+    let users: Vec<(&str, u64)> = users.collect();
+    let list = short_list(&users, |(service, used)| {
+        html! { (service_link(service)) " " (state(Tone::Bad, &format!("has version {used}"))) }
+    });
+    list.unwrap_or_default()
 }
 
 fn content(bytes: &[u8]) -> Markup {

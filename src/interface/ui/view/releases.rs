@@ -13,7 +13,7 @@ use crate::parts::{
     Part, RenderedView, Tone, ago, count, facts, file_name, head, logs_path, paginate, path,
     release_link, releases_path, service_link, short_digests, stack_path, state,
 };
-use crate::stack::{ROLE, prefix};
+use crate::stack::{prefix, required_role};
 
 /// Services per page.
 const ROWS: usize = 50;
@@ -55,7 +55,7 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
 }
 
 pub(super) fn may_change(ctx: &ViewContext, stack: &str) -> bool {
-    ctx.role_for(&prefix(stack)) >= ROLE
+    ctx.role_for(&prefix(stack)) >= required_role()
 }
 
 pub(super) fn redeploy_path(stack: &str) -> String {

@@ -12,7 +12,7 @@ use crate::parts::{
     Part, RenderedView, count, empty_state, logs_path, paginate, path, release_link, releases_path,
     stack_of, stack_path,
 };
-use crate::stack::ROLE;
+use crate::stack::required_role;
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -36,7 +36,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
         (pages)
     };
     let tools = html! {
-        @if ctx.role >= ROLE {
+        @if ctx.role >= required_role() {
             p.buttons { a.button href=(path(&["stacks", "deploy"])) { "Deploy a Compose file" } }
         }
     };
