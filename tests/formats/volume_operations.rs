@@ -107,6 +107,10 @@ fn steps() -> Vec<OperationStep> {
             error: error(),
             failure,
         },
+        OperationStep::Abandon {
+            error: error(),
+            uncertain: [volume()].into(),
+        },
     ]
 }
 

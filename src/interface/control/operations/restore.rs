@@ -10,7 +10,7 @@
 //!   services of several volumes stay stopped.
 //! - Once all are swapped, the restore is no longer undone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -209,20 +209,25 @@ impl<'a> Restorer<'a> {
         }
         let results = join_all(undoing).await;
         let mut problems = Vec::new();
+        let mut uncertain = BTreeSet::new();
         for (volume, result) in touched.iter().zip(results) {
             if let Err(error) = result {
-                self.record(volume, true).await?;
                 let name = &volume.volume;
+                uncertain.insert(name.clone());
                 problems.push(format!("volume {name} may have either content ({error})"));
             }
         }
         if problems.is_empty() {
             return Ok(cause);
         }
-        Ok(RequestError::Failed(format!(
-            "{cause}; {}, so restore again",
-            problems.join(", ")
-        )))
+        let error = format!("{cause}; {}, so restore again", problems.join(", "));
+        // In one step, because a next worker would trust the record, swap only the others, and succeed.
+        let step = OperationStep::Abandon {
+            error: error.clone(),
+            uncertain,
+        };
+        self.worker.advance(step).await?;
+        Ok(RequestError::Failed(error))
     }
 
     async fn undo(&self, volume: &VolumeRestore, deadline: Instant) -> Result<(), RequestError> {

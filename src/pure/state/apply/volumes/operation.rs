@@ -313,6 +313,10 @@ impl State {
             (Waiting | Preparing | Stopping | Working, OperationStep::Finish { error }) => {
                 self.finish_work(index, at, &mut operation, error);
             }
+            (Working, OperationStep::Abandon { error, uncertain }) => {
+                operation.replaced.extend(uncertain);
+                self.finish_work(index, at, &mut operation, Some(error));
+            }
             (Starting, OperationStep::End { error, failure }) => {
                 operation.error = join(operation.error.take(), error);
                 operation.failure = operation.failure.take().or(failure);

@@ -271,6 +271,11 @@ pub enum OperationStep {
         error: String,
         failure: ReleaseFailure,
     },
+    /// From the worker: ends a restore that could not swap these volumes back. They count as replaced.
+    Abandon {
+        error: String,
+        uncertain: BTreeSet<String>,
+    },
 }
 
 impl Work {
