@@ -22,6 +22,9 @@ use swarmr_state::objects::volume::{DeletedVolume, DeletedVolumes};
 pub(super) const DIRECTORY: &str = "swarmr-deleted-volumes";
 const MANIFEST: &str = "manifest.json";
 const DATA: &str = "_data";
+/// Holds the space that exchanging an entry back needs for its manifests, in case the disk fills meanwhile.
+const RESERVE: &str = "reserve";
+const RESERVE_BYTES: usize = 16 << 10;
 /// The most entries that a node reports. Older ones appear when newer ones are gone.
 const REPORTED_MAX: usize = 1_000;
 /// The most evictions that a node reports. It only has to cover the time between two reports.
@@ -222,6 +225,9 @@ impl Trash {
             _ => (entry.data(), root),
         };
         let manifest = manifest.filter(|it| !is_empty || it.snapshot.is_some());
+        let reserve = entry.directory.join(RESERVE);
+        // Only an entry that has been exchanged has one.
+        let _ = fs::remove_file(&reserve);
         if let Some(manifest) = manifest.clone().filter(|it| it.snapshot.is_some()) {
             let inode = fs::metadata(root)?.ino();
             let mut announced = entry.clone();
@@ -236,7 +242,12 @@ impl Trash {
         self.entries.retain(|it| it.directory != entry.directory);
         let entry = Entry::new(entry.directory.clone(), manifest);
         self.entries.push(entry.clone());
-        entry.write_manifest()
+        entry.write_manifest()?;
+        if entry.manifest.snapshot.is_some() {
+            // On a full disk it takes what is left, which was enough for this exchange.
+            let _ = fs::write(reserve, vec![0; RESERVE_BYTES]);
+        }
+        Ok(())
     }
 
     /// Removes an entry. Its files stay until they are deleted as [`Self::take_garbage`] describes.
