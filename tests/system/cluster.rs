@@ -1,4 +1,4 @@
-//! Three hosts that run the daemon, the clients on the first of them, and the faults.
+//! The hosts that run the daemon, the clients on the first of them, and the faults.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -81,7 +81,16 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Forms a cluster whose only manager is the first host.
     pub(super) fn start(swarmr: &Path, engine: Engine, kubectl: &Path) -> Result<Self> {
-        let hosts = Hosts::new(&Setup::swarmr(u8::try_from(HOSTS)?, swarmr))?;
+        Self::with_hosts(HOSTS, swarmr, engine, kubectl)
+    }
+
+    pub(super) fn with_hosts(
+        count: usize,
+        swarmr: &Path,
+        engine: Engine,
+        kubectl: &Path,
+    ) -> Result<Self> {
+        let hosts = Hosts::new(&Setup::swarmr(u8::try_from(count)?, swarmr))?;
         let files = hosts[0].folder().join("home");
         std::os::unix::fs::symlink(kubectl, hosts[0].folder().join("bin/kubectl"))?;
         let cluster = Self {
@@ -110,7 +119,7 @@ impl Cluster {
                 WAIT_LIMIT,
             )?
             .ok()?;
-        (1..HOSTS).try_for_each(|host| cluster.join(host))?;
+        (1..count).try_for_each(|host| cluster.join(host))?;
         cluster.wait_for_nodes()?;
         eventually(
             "the cluster has the format level of the Kubernetes API",
@@ -191,7 +200,8 @@ impl Cluster {
         eventually("all nodes are ready", WAIT_LIMIT, || {
             let nodes = self.nodes()?;
             let states: Vec<String> = nodes.iter().map(|it| text(it, "/Status/State")).collect();
-            ensure!(states == ["ready"; HOSTS], "they are {states:?}");
+            let expected = vec!["ready"; self.hosts.iter().count()];
+            ensure!(states == expected, "they are {states:?}");
             Ok(())
         })
     }

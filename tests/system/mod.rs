@@ -10,6 +10,7 @@ mod invariants;
 mod lineage;
 mod model;
 mod network;
+mod operations;
 mod overlap;
 mod protection;
 mod release;

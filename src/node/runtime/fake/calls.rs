@@ -150,6 +150,7 @@ impl Runtime for FakeRuntime {
         if image.contains("hang-start") {
             std::future::pending::<()>().await;
         }
+        self.wait_while_held("start", image).await;
         tokio::time::sleep(self.inner.delays.start).await;
         self.wait_until_available().await?;
         let (id, task, runs) = self.change(|state| state.start(container))?;
@@ -184,6 +185,7 @@ impl Runtime for FakeRuntime {
         if found.image.contains("hang-stop") {
             std::future::pending::<()>().await;
         }
+        self.wait_while_held("stop", &found.image).await;
         self.record_call("stop", &found, &[]);
         if found.image.contains("unkillable") {
             return Err(RuntimeError::Refused("permission denied".to_owned()));
@@ -509,6 +511,7 @@ impl Runtime for FakeRuntime {
 
     async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
         self.wait_until_available().await?;
+        self.wait_while_held("create-volume", &desired.name).await;
         self.inner.volumes.create(desired)
     }
 
@@ -527,6 +530,8 @@ impl Runtime for FakeRuntime {
 
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         self.wait_until_available().await?;
+        self.wait_while_held("list-users", name.unwrap_or_default())
+            .await;
         let mut users = VolumeUsers::new();
         for container in lock(&self.inner.state).containers.values() {
             let volumes = container.volumes.iter();

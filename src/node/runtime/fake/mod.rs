@@ -53,6 +53,9 @@
 //! with the extension `down` or `hung`. Its containers keep running meanwhile, unless there is also a
 //! file with the extension `crashed`. A file with the extension `ports` adds containers that are not
 //! tasks, with a name and a published TCP port on each line.
+//!
+//! A file with the extension `held` makes calls wait for as long as it has a line for them: `start IMAGE`,
+//! `stop IMAGE`, `create-volume NAME` or `list-users VOLUME`. A part of the name is enough.
 
 mod calls;
 mod outside;
@@ -375,6 +378,21 @@ impl FakeRuntime {
             }
         }
         self.check_available()
+    }
+
+    /// Waits while the file with the extension `held` names this call.
+    async fn wait_while_held(&self, call: &str, subject: &str) {
+        let Some(file) = &self.inner.file else {
+            return;
+        };
+        let is_held = || {
+            let text = std::fs::read_to_string(file.with_extension("held")).unwrap_or_default();
+            let mut lines = text.lines().filter_map(|line| line.split_once(' '));
+            lines.any(|(held, part)| held == call && subject.contains(part))
+        };
+        while is_held() {
+            tokio::time::sleep(POLL_HUNG).await;
+        }
     }
 
     fn check_available(&self) -> Result<(), RuntimeError> {
