@@ -1,4 +1,4 @@
-//! The cost of replicating and backing up a volume. `scripts/bench snapshots` explains the method and the rows.
+//! The cost of replicas, backups and restores. `scripts/bench snapshots` explains the method and the rows.
 
 mod backups;
 mod cluster;
@@ -6,6 +6,7 @@ mod database;
 mod files;
 mod floor;
 mod pgbench;
+mod restores;
 mod tree;
 
 use std::path::PathBuf;
@@ -24,11 +25,12 @@ const FILE_SYSTEMS: [(&str, FileSystem); 3] = [
     ("btrfs", FileSystem::Btrfs),
     ("ext4", FileSystem::Ext4),
 ];
-const PARTS: [(&str, Part); 4] = [
+const PARTS: [(&str, Part); 5] = [
     ("postgres", database::measure),
     ("reads", files::measure_large_file),
     ("files", files::measure_many_files),
     ("backups", backups::measure),
+    ("restores", restores::measure),
 ];
 const LOADS: [(&str, Load); 2] = [("full", Load::Full), ("fixed", Load::Fixed)];
 
