@@ -11,6 +11,7 @@ DAY = 86400 * 10**9
 PASSWORD = "a-password-for-the-benchmark"
 VOLUMES = f"{V1}/volumes"
 ROUTES = f"{V1}/routes"
+OPERATIONS = f"{V1}/volume-operations"
 
 
 def service_spec(name: str, container: Json = None, task: Json = None, replicas: int = 1, **fields: Json) -> Json:
@@ -114,11 +115,15 @@ def volume(cluster: Cluster, name: str) -> None:
     service(cluster, name, container=mounted(name))
 
 
+def write_file(cluster: Cluster, name: str) -> None:
+    for directory in cluster.directory.glob(f"*/state/fake-volumes/{name}/_data"):
+        (directory / "file").write_text(name)
+
+
 def protect(**policies: str) -> Step:
     def update(cluster: Cluster, name: str) -> None:
         # An empty volume is never replicated.
-        for directory in cluster.directory.glob(f"*/state/fake-volumes/{name}/_data"):
-            (directory / "file").write_text(name)
+        write_file(cluster, name)
         cluster.post(f"{VOLUMES}/{name}/update", policies)
 
     return update
@@ -151,6 +156,30 @@ def drill(cluster: Cluster, name: str) -> None:
     path = f"{V1}/stacks/{name}/drill"
     cluster.post(path)
     wait_for(lambda: None if cluster.get(path).get("Last") else f"the drill of {name} has not ended", pause=0.05)
+
+
+def stack_with_volume(cluster: Cluster, name: str) -> None:
+    stack(cluster, name, container=mounted(name))
+
+
+def snapshot(cluster: Cluster, name: str) -> None:
+    write_file(cluster, name)
+    cluster.post(f"{V1}/stacks/{name}/snapshots")
+
+
+def restore(cluster: Cluster, name: str) -> None:
+    snapshot(cluster, name)
+    cluster.post(f"{V1}/stacks/{name}/restore", {"Options": {"Restore": {"Code": "current"}}})
+
+
+def unlisted_volume(cluster: Cluster) -> str | None:
+    listed = len(cluster.items(VOLUMES))
+    return f"only {listed} volumes are listed" if listed < len(cluster.items(SERVICES)) else starting_service(cluster)
+
+
+def unfinished_operation(cluster: Cluster) -> str | None:
+    pending = (entry for entry in cluster.items(OPERATIONS) if entry["Phase"] != "ended" or entry.get("Error"))
+    return next((f"an operation has not succeeded: {entry}" for entry in pending), None) or unlisted_volume(cluster)
 
 
 def missing_alert(cluster: Cluster) -> str | None:
@@ -242,9 +271,39 @@ KINDS = [
         drill,
         [],
         ["drills"],
-        prepare=lambda cluster, name: stack(cluster, name, container=mounted(name)),
+        prepare=stack_with_volume,
         # The cluster runs at most one drill per second.
         max_size=1,
+    ),
+    Kind(
+        "snapshot",
+        snapshot,
+        [],
+        ["stack_snapshots"],
+        prepare=stack_with_volume,
+        obstacle=unlisted_volume,
+        reads=[f"{V1}/stacks/o0/snapshots"],
+        max_size=20,
+        clients=1,
+    ),
+    Kind(
+        "operation",
+        restore,
+        [OPERATIONS],
+        ["operations", "ended_operations"],
+        prepare=stack_with_volume,
+        obstacle=unfinished_operation,
+        # The cluster keeps the last 200.
+        max_size=20,
+        clients=1,
+    ),
+    Kind(
+        "maintenance",
+        lambda cluster, name: cluster.post(f"{V1}/stacks/{name}/maintenance"),
+        [],
+        ["maintenance"],
+        prepare=lambda cluster, name: stack(cluster, name, Swarmr=routed(name)),
+        obstacle=missing_certificate,
     ),
     Kind("network", used_network("overlay"), ["/networks"], ["networks"]),
     Kind("local-network", used_network("bridge"), ["/networks"], ["local_networks"]),
