@@ -12,16 +12,6 @@ pub(crate) fn escape(value: &str) -> String {
     }
 }
 
-/// Reverses [`escape`].
-pub(crate) fn unescape(template: &str) -> String {
-    let value = template.replace(ESCAPED, "{{");
-    if escape(&value) == template {
-        value
-    } else {
-        template.to_owned()
-    }
-}
-
 /// Returns whether the text after `{{` reads the data of a task, or prints a string, which is how
 /// files for Swarm escape braces. It need not be valid, so a misspelled field is still refused.
 fn is_placeholder(rest: &str) -> bool {

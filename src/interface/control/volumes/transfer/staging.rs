@@ -46,7 +46,7 @@ pub(crate) struct Staging<'a> {
 
 /// New content that is ready for its swap. The node deletes its copy when this is dropped.
 pub(crate) enum Staged {
-    Copy(NodeStream),
+    Copy(Box<NodeStream>),
     /// Deleted data on a node that brings it back in a single step.
     Deleted {
         id: String,
@@ -100,7 +100,7 @@ impl Staging<'_> {
                 ArchiveMessage::Progress { done, total } => {
                     progress.send_replace((done, total));
                 }
-                ArchiveMessage::Ready { .. } => return Ok(Staged::Copy(stream)),
+                ArchiveMessage::Ready { .. } => return Ok(Staged::Copy(Box::new(stream))),
                 _ => return Err(out_of_order()),
             }
         }
