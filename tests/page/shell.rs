@@ -3,12 +3,21 @@
 use hyper::Request;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use swarmr_api_types::format::short_id;
+use swarmr_control::daemon::Control as _;
+use swarmr_spec::Nanos;
+use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_state::command::{OidcChange, SessionEnd};
+use swarmr_state::objects::level::ClusterVersion;
+use swarmr_state::objects::oidc::{Confirmation, OidcSession};
 use swarmr_state::objects::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::ui_client::UiClient;
-use super::{Recorded, Server, TaskId, spec, upgrade};
+use super::ui_client::{UiClient, assert_shows, text};
+use super::{Recorded, Server, TaskId, spec, upgrade, upgrade_to};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
 use crate::api::harness::WAIT_LIMIT;
@@ -131,4 +140,88 @@ async fn shell_ends_when_its_user_gets_another_role() {
         .await
         .expect(200);
     read_until_expected(&mut socket, "You are no longer signed in.").await;
+}
+
+/// Returns an admin whom the provider has confirmed for longer than a test takes, and the session.
+async fn through_provider(server: &Server) -> (UiClient, OidcSession) {
+    /// The SHA-256 of the cookie's secret.
+    const ID: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    const ISSUER: &str = "http://127.0.0.1:0";
+    let control = &server.control;
+    upgrade_to(server, ClusterVersion::NEWEST);
+    let groups = json!([{"Group": "<ops>", "Role": "admin"}]);
+    let spec = json!({"Issuer": ISSUER, "ClientID": "swarmr", "Groups": groups});
+    let set = OidcChange::Set {
+        spec: serde_json::from_value(spec).unwrap(),
+        client_secret: Some(SecretPayload::new("canary")),
+    };
+    control.apply(set.into());
+    let until = control.now() + Nanos::from_secs(280);
+    let session = OidcSession {
+        id: ID.to_owned(),
+        subject: "1".to_owned(),
+        name: "alice".to_owned(),
+        role: ClientRole::Admin,
+        namespaces: NamespaceRoles::default(),
+        client: None,
+        refresh_token: SecretPayload::new("canary"),
+        confirmation: Confirmation {
+            groups: vec!["<ops>".to_owned()],
+            renew_at: until,
+            valid_until: until,
+        },
+        expires_at: until,
+    };
+    let sign_in = OidcChange::SignIn {
+        issuer: ISSUER.to_owned(),
+        session: Box::new(session.clone()),
+    };
+    control.apply(sign_in.into());
+    let (mut client, _) = UiClient::with_sign_in_code(server, "viewer").await;
+    let cluster = control.state().cluster().unwrap().id.to_string();
+    client.cookie = Some(format!("swarmr-user-{}=abc", short_id(&cluster)));
+    (client, session)
+}
+
+#[tokio::test]
+async fn shell_ends_when_the_provider_refuses_its_user_or_no_longer_confirms_them() {
+    for is_refused in [true, false] {
+        let (_engine, server, task) = with_container().await;
+        let (client, session) = through_provider(&server).await;
+        let mut socket = open(&client, task).await;
+        socket.write_all(b"\x82\x85\0\0\0\0hello").await.unwrap();
+        read_until_expected(&mut socket, "hello").await;
+        let change = if is_refused {
+            OidcChange::End {
+                id: session.id,
+                cause: SessionEnd::Revoked,
+            }
+        } else {
+            OidcChange::Refresh {
+                id: session.id,
+                refresh_token: session.refresh_token,
+                confirmation: Some(Confirmation {
+                    valid_until: server.control.now(),
+                    ..session.confirmation
+                }),
+            }
+        };
+        server.control.apply(change.into());
+        read_until_expected(&mut socket, "You are no longer signed in.").await;
+    }
+}
+
+#[tokio::test]
+async fn only_admins_see_the_provider_and_its_groups() {
+    let (_engine, server, _) = with_container().await;
+    let (admin, _) = through_provider(&server).await;
+    let page = text(&admin.get("/page/access").await.expect(200));
+    assert_shows(
+        &page,
+        &["http://127.0.0.1:0", "&lt;ops&gt;</th><td>admin</td>"],
+    );
+    assert!(!page.contains("canary"), "{page}");
+    let operator = UiClient::with_role(&server, "operator").await;
+    let page = text(&operator.get("/page/access").await.expect(200));
+    assert!(!page.contains("&lt;ops&gt;"), "{page}");
 }

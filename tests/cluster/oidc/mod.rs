@@ -1,15 +1,17 @@
-//! Tests signing in through an OpenID Connect provider. `tests/real/oidc` has a real one, and the CLI.
+//! Tests signing in through an OpenID Connect provider. `tests/real/oidc` has a real one.
 
 mod provider;
 
-use std::io::BufReader;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use testhosts::{Local, LocalNode, eventually};
+use testhosts::{Local, LocalNode, Output, eventually};
 
 use self::provider::{CLIENT_SECRET, Fault, Provider, REFRESH_TOKEN, new_key};
-use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
+use super::helpers::{WAIT_LIMIT, cluster, leader, list, others, run, text};
 use super::users::{Browser, Page, create, read_events_until};
 
 const OIDC: &str = "/swarmr/v1/oidc";
@@ -193,5 +195,137 @@ fn a_hanging_provider_ends_access_but_a_link_still_works() -> Result<()> {
         .1;
     let page = browser.send("POST", "/page/login", &format!("code={code}"))?;
     assert!(after(&browser, &page)?.signed_in_as()?.contains("admin"));
+    Ok(())
+}
+
+#[test]
+fn a_name_that_the_provider_has_not_verified_carries_the_subject() -> Result<()> {
+    let (local, provider, browser) = set_up(1)?;
+    for (fault, name) in [
+        (Fault::UnverifiedAddress, "alice@example.com#1234"),
+        (Fault::ChosenName, "boss@example.com#1234"),
+    ] {
+        provider.server().fault = Some(fault);
+        let signed_in = after(&browser, &attempt(&browser, &provider, "")?.expect(200)?)?;
+        assert_eq!(signed_in.signed_in_as()?, format!("{name} (operator)"));
+    }
+    assert_eq!(
+        actions(&local[0], "oidc:boss%40example.com%231234")?,
+        ["sign-in"]
+    );
+    Ok(())
+}
+
+#[test]
+fn an_error_that_quotes_a_refresh_token_is_not_repeated() -> Result<()> {
+    let (local, provider, browser) = set_up(1)?;
+    provider.server().lifetime = 15;
+    sign_in(&browser, &provider)?;
+    provider.server().fault = Some(Fault::Echoes);
+    eventually("a renewal fails", WAIT_LIMIT, || {
+        ensure!(
+            local[0]
+                .log(usize::MAX)
+                .contains("answered invalid_request")
+        );
+        Ok(())
+    })?;
+    let status = local[0].api().get("/swarmr/v1/status")?.to_string();
+    assert!(!(status + &local[0].log(usize::MAX)).contains(REFRESH_TOKEN));
+    Ok(())
+}
+
+#[test]
+fn extended_a_new_leader_renews_and_revokes_the_sessions_of_the_old_one() -> Result<()> {
+    let (local, provider, browser) = set_up(3)?;
+    provider.server().lifetime = 45;
+    let signed_in = sign_in(&browser, &provider)?;
+    let old = leader(&local)?;
+    let survivor = others(&local, old)[0];
+    let browser = Browser::on_loopback(survivor, 1)?.with_cookie_of(&signed_in);
+    let deadline = || {
+        eventually("the session is listed", WAIT_LIMIT, || {
+            let deadline = text(&survivor.api().get(OIDC)?, "/Sessions/0/ConfirmedUntil");
+            ensure!(!deadline.is_empty());
+            Ok(deadline)
+        })
+    };
+    let await_renewal = || {
+        let before = deadline()?;
+        eventually("the session is renewed", WAIT_LIMIT, || {
+            ensure!(deadline()? != before);
+            Ok(())
+        })
+    };
+    // The new leader then needs the refresh token that the old one has received.
+    await_renewal()?;
+    local[old].kill()?;
+    await_renewal()?;
+    assert_eq!(browser.signed_in_as()?, ALICE);
+
+    provider.server().groups = None;
+    eventually("access ends", WAIT_LIMIT, || {
+        browser.get("/page")?.expect(401)
+    })?;
+    assert_eq!(actions(survivor, "oidc")?, ["session revoke"]);
+    Ok(())
+}
+
+#[test]
+fn login_explains_a_remote_browser_and_its_links_end_with_it() -> Result<()> {
+    let (local, provider, browser) = set_up(1)?;
+    let node = &local[0];
+    let address = node.address();
+    let (_, api_port) = address.rsplit_once(':').context("no port")?;
+    run(node, &format!("update --api-port {api_port}"));
+    eventually("the port is open", WAIT_LIMIT, || {
+        Ok(TcpStream::connect(&address)?)
+    })?;
+    let config = tempfile::tempdir()?;
+    let swarmr = |words: &str| {
+        let mut command = Command::new("timeout");
+        command.args(["--signal=KILL", "120", env!("CARGO_BIN_EXE_swarmr")]);
+        command
+            .args(words.split(' '))
+            .env_remove("DOCKER_HOST")
+            .env("DOCKER_CONFIG", config.path());
+        command
+    };
+    let mut login = swarmr(&format!("login https://{address}"));
+    let mut login = login
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let mut link = String::new();
+    BufReader::new(login.stdout.as_mut().context("no output")?).read_line(&mut link)?;
+    let (_, query) = link.trim().split_once('?').context("no link")?;
+    let page = attempt(&browser, &provider, query)?.expect(200)?;
+    let target = page.between("href=\"http://127.0.0.1:", "\"")?;
+    let (port, path) = target.split_once('/').context("no path")?;
+    let mut back = TcpStream::connect(format!("127.0.0.1:{port}"))?;
+    write!(back, "GET /{path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")?;
+    back.read_to_end(&mut Vec::new())?;
+    let said = String::from_utf8(login.wait_with_output()?.stderr)?;
+    for expected in [&*format!("ssh -N -L {port}:127.0.0.1:{port}"), ALICE] {
+        assert!(said.contains(expected), "{said}");
+    }
+
+    let as_alice =
+        |words: &str| Output::of(&mut swarmr(&format!("--context oidc-127.0.0.1 {words}")))?.ok();
+    as_alice("ui --role admin").unwrap_err();
+    let links = as_alice("ui --role operator")?;
+    let code = links
+        .lines()
+        .find_map(|it| it.split_once("?code="))
+        .context("no link")?
+        .1;
+    let guest = after(
+        &browser,
+        &browser.send("POST", "/page/login", &format!("code={code}"))?,
+    )?;
+    guest.get("/page")?.expect(200)?;
+    run(node, "client rm oidc:alice@example.com");
+    guest.get("/page")?.expect(401)?;
+    as_alice("node ls").unwrap_err();
     Ok(())
 }

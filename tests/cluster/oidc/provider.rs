@@ -34,6 +34,12 @@ pub(super) enum Fault {
     Replayed,
     NoRefreshToken,
     Hangs,
+    /// Refuses a request with an error that quotes it.
+    Echoes,
+    /// Leaves out `email_verified`.
+    UnverifiedAddress,
+    /// Has a user name that is someone's address, in place of a verified one.
+    ChosenName,
 }
 
 pub(super) struct Provider(Arc<Mutex<Server>>);
@@ -130,6 +136,13 @@ impl Server {
             Some("/.well-known/openid-configuration") => (200, self.metadata()),
             Some("/keys") => (200, self.keys()),
             Some("/token") if !is_client => (401, json!({"error": "invalid_client"})),
+            Some("/token") if self.fault == Some(Fault::Echoes) => {
+                let request = String::from_utf8(body)?;
+                (
+                    400,
+                    json!({"error": "invalid_request", "error_description": request}),
+                )
+            }
             Some("/token") => match self.tokens(&fields(&String::from_utf8(body)?)) {
                 Some(tokens) => (200, tokens),
                 None => (400, json!({"error": "invalid_grant"})),
@@ -204,7 +217,7 @@ impl Server {
         let mut header = json!({"alg": "ES256"});
         let mut claims = json!({
             "iss": self.issuer, "aud": "swarmr", "sub": "1234", "iat": now, "exp": now + 3600,
-            "email": "alice@example.com", "groups": groups,
+            "email": "alice@example.com", "email_verified": true, "groups": groups,
         });
         if let Some(nonce) = nonce {
             claims["nonce"] = json!(nonce);
@@ -215,6 +228,13 @@ impl Server {
             Some(Fault::Expired) => claims["exp"] = json!(now - 60),
             Some(Fault::WrongAudience) => claims["aud"] = json!("another"),
             Some(Fault::WrongIssuer) => claims["iss"] = json!("https://another.test"),
+            Some(Fault::UnverifiedAddress) => {
+                drop(claims.as_object_mut()?.remove("email_verified"))
+            }
+            Some(Fault::ChosenName) => {
+                claims["email_verified"] = json!(false);
+                claims["preferred_username"] = json!("boss@example.com");
+            }
             Some(Fault::WrongKey) => key = &other_key,
             Some(Fault::Unsigned) => header["alg"] = json!("none"),
             _ => {}

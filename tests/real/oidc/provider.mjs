@@ -15,7 +15,7 @@ new Provider('http://127.0.0.1:9000', {
     grant_types: ['authorization_code', 'refresh_token'],
     redirect_uris: ['http://127.0.0.1:2374/page/login/callback'],
   }],
-  claims: { openid: ['sub'], email: ['email'], groups: ['groups'] },
+  claims: { openid: ['sub'], email: ['email', 'email_verified'], groups: ['groups'] },
   pkce: { required: () => true },
   rotateRefreshToken: true,
   ttl: { AccessToken: 30 },
@@ -23,6 +23,6 @@ new Provider('http://127.0.0.1:9000', {
     const file = `${people}/${sub}`;
     if (!existsSync(file)) return undefined;
     const groups = readFileSync(file, 'utf8').trim().split(' ');
-    return { accountId: sub, claims: () => ({ sub, email: `${sub}@example.com`, groups }) };
+    return { accountId: sub, claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true, groups }) };
   },
 }).listen(9000, '127.0.0.1');

@@ -64,8 +64,15 @@ pub(crate) async fn run(context: &Context, args: LoginArgs) -> Result<(), Failur
     context.print(&format!(
         "{origin}{START_PATH}?port={port}&reply={reply}&key={public_key}\n"
     ))?;
+    context.say(&format!(
+        "If it has no browser, run this on a computer that has one, and open the link there: \
+         ssh -N -L {port}:127.0.0.1:{port} THIS_HOST"
+    ));
     let received = timeout(DEADLINE, receive(&listener, &reply)).await;
-    let received = received.map_err(|_| Failure::error("nobody signed in within 10 minutes"))?;
+    let received = received.map_err(|_| {
+        Failure::error("nobody signed in within 10 minutes")
+            .next("Try again. A script needs a certificate from \"swarmr client create\" instead.")
+    })?;
     let mut login = received.map_err(no_port)?;
 
     let authority = origin.split_once("://").map_or("", |(_, rest)| rest);

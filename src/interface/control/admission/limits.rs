@@ -212,7 +212,9 @@ pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), Admis
         Op::ChangeVolume { .. } => check_request_size("volume", op),
         Op::CreateClient { .. } => {
             check_request_size("client", op)?;
-            let clients = state.clients().len();
+            // Sessions have their own limit, and must not keep an admin from creating a client.
+            let logins = state.oidc_sessions().filter(|it| it.client.is_some());
+            let clients = state.clients().len().saturating_sub(logins.count());
             check_one_more("client", clients, (limits.clients, "clients per cluster"))
         }
         Op::CreateUser { .. } => {

@@ -24,6 +24,7 @@ use openidconnect::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use swarmr_api_types::uri::encode;
 use swarmr_net::error_chain;
 use swarmr_spec::oidc::{OidcSpec, is_private_channel};
 use swarmr_spec::secret::SecretPayload;
@@ -280,7 +281,7 @@ impl Discovered {
             let info: UserInfoClaims<OtherClaims, CoreGenderClaim> =
                 request.request_async(&Http).await.map_err(unavailable)?;
             claims = serde_json::to_value(info).map_err(unavailable)?;
-            name = name.or_else(|| name_in(&claims));
+            name = name.max(name_in(&claims));
         }
         let listed = match &claims[claim] {
             Value::Array(groups) => groups.as_slice(),
@@ -295,8 +296,13 @@ impl Discovered {
         let validity = lifetime
             .map_or(VALIDITY_MAX, Nanos)
             .clamp(VALIDITY_MIN, VALIDITY_MAX);
+        let name = match name {
+            Name::Verified(address) => address,
+            Name::Claimed(name) => format!("{name}#{}", encode(&subject)),
+            Name::Unknown => format!("#{}", encode(&subject)),
+        };
         Ok(Person {
-            name: name.unwrap_or_else(|| subject.replace(is_unfit, "_")),
+            name,
             subject,
             confirmation: Confirmation {
                 groups: groups.collect(),
@@ -307,20 +313,32 @@ impl Discovered {
     }
 }
 
-/// Returns the e-mail address unless it is unverified, or else the user name.
-fn name_in(claims: &Value) -> Option<String> {
-    let is_unverified = claims["email_verified"].as_bool() == Some(false);
-    let email = claims["email"].as_str().filter(|_| !is_unverified);
-    let mut names = email
-        .into_iter()
-        .chain(claims["preferred_username"].as_str());
-    let name = names.find(|it| (1..=NAME_BYTES_MAX).contains(&it.len()) && !it.contains(is_unfit));
-    name.map(str::to_owned)
+/// What the claims call a person, the most reliable last. Many providers let people choose their user
+/// name and an unverified address, so these never appear without the subject.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Name {
+    Unknown,
+    Claimed(String),
+    Verified(String),
 }
 
-/// A name is one word in the audit log.
+fn name_in(claims: &Value) -> Name {
+    let word = |claim: &str| {
+        let text = claims[claim].as_str()?;
+        let is_word = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(is_unfit);
+        is_word.then(|| text.to_owned())
+    };
+    match word("email") {
+        Some(address) if claims["email_verified"] == true => Name::Verified(address),
+        address => word("preferred_username")
+            .or(address)
+            .map_or(Name::Unknown, Name::Claimed),
+    }
+}
+
+/// A name is one word in the audit log, in which `#` begins the subject.
 fn is_unfit(character: char) -> bool {
-    character.is_control() || character.is_whitespace()
+    character.is_control() || character.is_whitespace() || character == '#'
 }
 
 fn refresh_token(tokens: &Tokens) -> Option<SecretPayload> {
@@ -338,7 +356,11 @@ fn token_error(error: RequestTokenError<io::Error, ErrorResponse>) -> OidcError 
         RequestTokenError::ServerResponse(response)
             if *response.error() == CoreErrorResponseType::InvalidGrant =>
         {
-            OidcError::Refused(response.to_string())
+            OidcError::Refused(response.error().to_string())
+        }
+        // A description could quote a token, and viewers read these errors in the status.
+        RequestTokenError::ServerResponse(response) => {
+            OidcError::Unavailable(format!("its token endpoint answered {}", response.error()))
         }
         // The parser's error could quote a token.
         RequestTokenError::Parse(..) => {

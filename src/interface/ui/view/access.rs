@@ -1,4 +1,5 @@
-//! The access view: the root certificate, node certificates, join tokens, users and remote clients.
+//! The access view: the root certificate, node certificates, join tokens, the provider for single
+//! sign-on, users and remote clients.
 
 use maud::{Markup, html};
 use swarmr_api_types::certificate::expires_at;
@@ -40,7 +41,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     if ctx.role == ClientRole::Admin {
         let join = cluster.map(|cluster| join(ctx, cluster));
         parts.push(Part::section("join", "Join tokens", join));
-        parts.extend([users(ctx), clients(ctx)]);
+        parts.extend([single_sign_on(ctx), users(ctx), clients(ctx)]);
     } else {
         let body = html! { p { "Only admins can see join tokens and clients." } };
         parts.push(Part::section("join", "Join tokens and clients", Some(body)));
@@ -157,6 +158,31 @@ fn token_row(ctx: &ViewContext, token: &JoinToken) -> Markup {
 /// Renders a role in the whole cluster, or the roles in namespaces.
 fn role(role: ClientRole, namespaces: &NamespaceRoles) -> Markup {
     html! { @if namespaces.is_cluster_wide() { (role) } @else { (grants(namespaces)) } }
+}
+
+fn single_sign_on(ctx: &ViewContext) -> Part {
+    let body = html! {
+        @if let Some(provider) = ctx.state.oidc_provider() {
+            @let spec = &provider.spec;
+            (facts(&[
+                ("Provider", html! { (spec.issuer) }),
+                ("Client ID", html! { (spec.client_id) }),
+                ("Groups claim", html! { (spec.groups_claim) }),
+                ("Passwords", html! { @if spec.required { "refused" } @else { "accepted" } }),
+                ("Sessions", html! { (ctx.state.oidc_sessions().len()) }),
+            ]))
+            table {
+                (head(&["Group", "Role", "Namespace"]))
+                tbody {
+                    @for given in &spec.groups {
+                        tr { th scope="row" { (given.group) } td { (given.role) } td { (given.namespace.as_deref().unwrap_or("the whole cluster")) } }
+                    }
+                }
+            }
+            p.next { code { "swarmr oidc inspect" } " lists who is signed in." }
+        } @else { (empty_state(&["swarmr oidc set"])) }
+    };
+    Part::section("single-sign-on", "Single sign-on", Some(body))
 }
 
 fn users(ctx: &ViewContext) -> Part {
