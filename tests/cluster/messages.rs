@@ -1,4 +1,5 @@
-//! Tests that a webhook with default settings gets one message for each release and failed job.
+//! Tests that a webhook with default settings gets one message for each release, restore, failover
+//! and failed job.
 
 use std::fs;
 
@@ -6,7 +7,8 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::helpers::{WAIT_LIMIT, cluster, run, text};
+use super::backups::row;
+use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
 use crate::api::receiver::Receiver;
 
 /// Returns whether the release has succeeded.
@@ -75,6 +77,7 @@ fn each_release_and_rollback_sends_one_message() {
     assert!(text(failed, "/by").starts_with("uid:"), "{failed}");
     assert!(text(failed, "/cause").contains("shop_web"), "{failed}");
     assert_eq!(attributes[3]["to"], "1");
+    assert_eq!(attributes[0]["next"], "swarmr stack history shop");
 }
 
 #[test]
@@ -116,4 +119,64 @@ fn a_failed_job_sends_one_message_and_a_failed_migration_only_its_release() {
     assert_eq!(failed["next"], "swarmr service logs report");
     assert!(text(failed, "/by").starts_with("uid:"), "{failed}");
     assert!(!text(failed, "/cause").is_empty(), "{failed}");
+}
+
+#[test]
+fn extended_each_restore_and_failover_sends_one_message() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let worker = &local[1];
+    run(manager, &format!("volume bind db {}", id(worker).unwrap()));
+    run(
+        manager,
+        "service create -d --name db --mount src=db,dst=/data db:1",
+    );
+    converged(manager, "db", 1).unwrap();
+    fs::write(row(worker, "db"), "x".repeat(100_000)).unwrap();
+    let archive = manager.state_dir().with_file_name("db.tar");
+    let restore = format!("volume restore db --stop --force -i {}", archive.display());
+    let receiver = Receiver::start();
+    run(manager, &format!("webhook create ops {}", receiver.url()));
+    run(
+        manager,
+        &format!("volume backup db --stop -o {}", archive.display()),
+    );
+    run(manager, &restore);
+    messages(&receiver, 1);
+
+    let address = manager.address();
+    let (_, port) = address.rsplit_once(':').unwrap();
+    run(manager, &format!("update --api-port {port}"));
+    // The archive now ends within its file.
+    fs::write(&archive, &fs::read(&archive).unwrap()[..50_000]).unwrap();
+    let broken = manager.swarmr(&Vec::from_iter(restore.split(' '))).unwrap();
+    assert!(!broken.succeeded(), "{broken}");
+    converged(manager, "db", 1).unwrap();
+    run(
+        manager,
+        "volume update db --replicate every=1h,max-pause=20s",
+    );
+    run(manager, "volume sync db");
+    run(manager, "volume failover db --yes --force");
+
+    let (summaries, attributes) = messages(&receiver, 3);
+    let expected = ["restore succeeded", "restore failed", "failover succeeded"];
+    assert_eq!(summaries, expected.map(|it| format!("operation {it}")));
+    for message in &attributes {
+        assert_eq!(message["volumes"], "db");
+        assert!(text(message, "/by").starts_with("uid:"), "{message}");
+        assert_eq!(
+            text(message, "/cause").is_empty(),
+            message["outcome"] == "succeeded",
+            "{message}"
+        );
+    }
+    assert_eq!(attributes[0]["next"], "swarmr operation ls");
+    for message in &attributes[1..] {
+        assert_eq!(
+            message["link"],
+            format!("https://{address}/page/volumes/db")
+        );
+    }
+    assert!(!text(&attributes[2], "/snapshot").is_empty());
 }

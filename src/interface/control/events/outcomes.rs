@@ -19,6 +19,7 @@ use super::conceal::conceal;
 pub(crate) const PART_OF: &str = "partOf";
 pub(crate) const ROLLED_BACK: &str = "rolledBack";
 pub(crate) const FAILED: &str = ReleaseStatus::Failed.word();
+const OPERATIONS: &str = "swarmr operation ls";
 
 /// Attributes without empty values.
 #[derive(Default)]
@@ -38,11 +39,14 @@ impl Attributes {
         }
     }
 
-    /// Links to a page of the web UI, if other computers can reach it.
-    fn set_link(&mut self, page: &[&str], state: &State) {
+    /// Links to a page of the web UI, if other computers can reach it, or else names the command that
+    /// shows the same.
+    fn set_link(&mut self, page: &[&str], command: &str, state: &State) {
         if let Some(server) = ui_server(state) {
             let page = Vec::from_iter(page.iter().map(|it| encode(it))).join("/");
             self.set("link", format!("https://{server}{UI_PATH}/{page}"));
+        } else {
+            self.set("next", command);
         }
     }
 }
@@ -100,13 +104,14 @@ fn of_release(stack: &str, release: &Release, state: &State) -> Option<Event> {
     attributes.set("outcome", outcome.status.word());
     attributes.set("cause", conceal(&outcome.message, &specs, state));
     attributes.set_commit(release);
-    attributes.set_link(&["stacks", stack, "releases", &number], state);
+    let history = format!("swarmr stack history {stack}");
+    attributes.set_link(&["stacks", stack, "releases", &number], &history, state);
     if let Some(to) = release.rollback_to {
         attributes.set("to", to.to_string());
     }
     if outcome.status == ReleaseStatus::Failed {
         attributes.set(ROLLED_BACK, release.was_rolled_back.to_string());
-        attributes.set("next", format!("swarmr stack history {stack}"));
+        attributes.set("next", history);
     }
     if let Some(failure) = &release.failure {
         attributes.set("service", failure.service.as_str());
@@ -152,7 +157,7 @@ fn of_operation(operation: &VolumeOperation, previous: &State, state: &State) ->
     attributes.set("since", operation.requested_at.to_string());
     attributes.set("by", spec.author.as_str());
     attributes.set("outcome", ReleaseStatus::Succeeded.word());
-    attributes.set_link(&["volumes", name], state);
+    attributes.set_link(&["volumes", name], OPERATIONS, state);
     if let Some(release) = spec.stacks.iter().find_map(|it| state.newest_release(it)) {
         attributes.set_commit(release);
     }
@@ -192,7 +197,7 @@ fn of_operation(operation: &VolumeOperation, previous: &State, state: &State) ->
                 FAILED
             },
         );
-        attributes.set("next", "swarmr operation ls");
+        attributes.set("next", OPERATIONS);
     }
     attributes.set("cause", causes.join("; "));
     if operation.release_number.is_some() {
@@ -251,8 +256,9 @@ fn of_run(service: &Service, run: &Run, end: &End, state: &State) -> Attributes 
     attributes.set("run", run.number.to_string());
     attributes.set("outcome", FAILED);
     attributes.set("cause", conceal(&end.err, &[&**spec], state));
-    attributes.set("next", format!("swarmr service logs {name}"));
-    attributes.set_link(&["services", name], state);
+    let logs = format!("swarmr service logs {name}");
+    attributes.set_link(&["services", name], &logs, state);
+    attributes.set("next", logs);
     if let Some(release) = release {
         attributes.set_commit(release);
     }
