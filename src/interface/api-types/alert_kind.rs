@@ -93,7 +93,7 @@ kinds! {
     SERVICE_FLAPPING "service-flapping" Warning  0      600
         "Tasks of a service have failed frequently in the last 10 minutes, although they run between failures."
     CPU_LIMIT        "cpu-limit"        Warning  0      300
-        "A task has used 90% of its CPU limit for most of a minute."
+        "A task has used 90% of its CPU limit, or was throttled, for most of a minute."
     MEMORY_LIMIT     "memory-limit"     Warning  0      600
         "A task uses 90% of its memory limit, not counting the page cache."
     ROLLOUT_STUCK    "rollout-stuck"    Warning  30     30

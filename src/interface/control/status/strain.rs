@@ -58,17 +58,17 @@ fn describe_limit(state: &State, findings: &[(&Task, &StrainedTask)], report: &m
         return;
     };
     let name = service.name();
-    let (kind, state_words, resource, remedy) = match finding.limit {
+    let (kind, state_words, limit, remedy) = match finding.limit {
         LimitKind::Cpu => (
             CPU_LIMIT,
             "is starved of CPU",
-            "CPU",
+            "CPU limit, or is often throttled by it",
             "raise the limit or add replicas",
         ),
         LimitKind::Memory => (
             MEMORY_LIMIT,
             "is about to run out of memory",
-            "memory",
+            "memory limit",
             "look for a leak, or raise the limit",
         ),
     };
@@ -82,7 +82,7 @@ fn describe_limit(state: &State, findings: &[(&Task, &StrainedTask)], report: &m
         count => format!(" (and {count} more)"),
     };
     let what = format!(
-        "service {name} {state_words}: {container}task {name}.{}{more} uses {}% or more of its {resource} limit",
+        "service {name} {state_words}: {container}task {name}.{}{more} uses {}% or more of its {limit}",
         task.slot, finding.percent
     );
     let next = format!("swarmr service stats {name} --since 24h shows the trend; {remedy}");

@@ -25,6 +25,10 @@ pub(super) struct Sample {
 pub(super) struct Gauge {
     /// The counters of a task's containers at the last sample.
     members: Vec<(String, ContainerId, Counters)>,
+    /// The throttled share of the time before the last sample, for each of `members`.
+    throttled_members: Vec<Option<f64>>,
+    /// The same for a task with one container.
+    throttled: Option<f64>,
     last: Option<(Instant, Counters)>,
     /// The time of `last` by the wall clock.
     pub(super) sampled_at: Timestamp,
@@ -43,6 +47,7 @@ impl Gauge {
         };
         self.usage = counters.usage(&before, elapsed);
         self.usage.add(extra);
+        self.throttled = counters.throttled_share(&before, elapsed);
         self.last = Some((at, counters));
         self.window = window;
         self.history.record_usage(window, &self.usage);
@@ -58,6 +63,7 @@ impl Gauge {
             .last
             .map(|(then, _)| at.saturating_duration_since(then));
         let mut containers = Vec::new();
+        self.throttled_members.clear();
         for (name, id, counters) in &members {
             let before = self.members.iter().find(|(_, known, _)| known == id);
             let before = before.map(|(_, _, before)| *before).unwrap_or_default();
@@ -69,6 +75,8 @@ impl Gauge {
                 ..counters.usage(&before, elapsed.unwrap_or_default())
             };
             extra.add(&usage);
+            let throttled = counters.throttled_share(&before, elapsed.unwrap_or_default());
+            self.throttled_members.push(throttled);
             containers.push(ContainerUsage {
                 name: name.clone(),
                 cores: usage.cores,
@@ -120,6 +128,15 @@ impl Gauge {
         }
         let mut containers = self.usage.containers.iter();
         containers.find(|it| it.name == container)?.cores
+    }
+
+    /// Returns the share of the time before the last sample in which a container was throttled.
+    pub(super) fn throttled_share_of(&self, container: &str) -> Option<f64> {
+        if self.members.is_empty() {
+            return self.throttled;
+        }
+        let position = self.members.iter().position(|it| it.0 == container)?;
+        *self.throttled_members.get(position)?
     }
 
     /// Returns the memory of one of a task's containers that the kernel cannot drop like page cache.

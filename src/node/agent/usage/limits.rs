@@ -1,7 +1,7 @@
 //! Decides whether containers have reached their limits, and whether the node lacks CPU. Performs no I/O.
 //!
-//! The rules need only what is sampled anyway, and are the same for cgroup v1 and v2. The kernel's
-//! counts of throttling would take another file for each task in v1.
+//! The rules need only what is sampled anyway. Throttling therefore counts only with cgroup v2: in
+//! v1 it would take another file for each task.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,8 @@ const CPU_SAMPLES: u32 = 12;
 const MEMORY_SAMPLES: u32 = 2;
 /// A node's description has a size limit.
 const FINDINGS_MAX: usize = 50;
+/// A container that is throttled this often waits, even if its average is well below its limit.
+const THROTTLED_SHARE: f64 = 0.5;
 const NODE_BUSY_SHARE: f64 = 0.9;
 /// Tasks that use fewer cores than this are idle, and so not kept waiting.
 const IDLE_CORES: f64 = 0.1;
@@ -101,7 +103,11 @@ impl LimitWatch {
                     (bytes.map(|it| it as f64), MEMORY_SAMPLES)
                 }
             };
-            let is_met = used.is_some_and(|used| used >= watch.threshold);
+            let is_throttled = watch.finding.limit == LimitKind::Cpu
+                && gauge
+                    .throttled_share_of(container)
+                    .is_some_and(|it| it >= THROTTLED_SHARE);
+            let is_met = is_throttled || used.is_some_and(|used| used >= watch.threshold);
             watch.persistence.add(is_met, samples);
         }
     }
@@ -181,6 +187,15 @@ mod tests {
     /// A sample has the share of a core in percent, and the bytes outside the page cache, which fills
     /// the rest.
     fn reached(alerts: Value, samples: impl Iterator<Item = (u64, u64)>) -> Vec<LimitKind> {
+        reached_while_throttled(alerts, 0, samples)
+    }
+
+    /// Like [`reached`], with this many of each window's 50 periods throttled.
+    fn reached_while_throttled(
+        alerts: Value,
+        periods: u64,
+        samples: impl Iterator<Item = (u64, u64)>,
+    ) -> Vec<LimitKind> {
         let mut assignment = crate::network::desired::tests::assignment();
         assignment.tasks.truncate(1);
         let task = assignment.tasks[0].clone();
@@ -206,6 +221,7 @@ mod tests {
             cpu_ns += percent * 50_000_000;
             let counters = Counters {
                 cpu_ns: Some(cpu_ns),
+                throttled_periods: Some(periods * u64::from(window)),
                 memory_bytes: Some(1000),
                 rss_bytes: Some(bytes - 100),
                 shmem_bytes: Some(100),
@@ -245,6 +261,19 @@ mod tests {
         ] {
             let found = reached(alerts, std::iter::repeat_n(sample, count));
             assert_eq!(found, Vec::from_iter(expected), "{sample:?} {count}");
+        }
+    }
+
+    #[test]
+    fn frequent_throttling_reaches_the_cpu_limit_below_its_threshold() {
+        for (alerts, periods, expected) in [
+            (Value::Null, 24, None),
+            (Value::Null, 26, Some(LimitKind::Cpu)),
+            (json!({"CpuPercent": 0}), 26, None),
+        ] {
+            let found =
+                reached_while_throttled(alerts, periods, std::iter::repeat_n((60, 500), 20));
+            assert_eq!(found, Vec::from_iter(expected), "{periods}");
         }
     }
 

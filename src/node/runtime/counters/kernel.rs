@@ -179,10 +179,11 @@ impl Kernel {
 /// Reads the counters of cgroup v2.
 fn read_cgroup_v2(folder: &Path, network: Counters) -> Counters {
     let file = |name: &str| read(&folder.join(name));
-    let cpu = file("cpu.stat").and_then(|text| parse::named(&text, "usage_usec"));
+    let cpu = file("cpu.stat").unwrap_or_default();
     let disks = file("io.stat").map(|text| parse::disks(&text));
     Counters {
-        cpu_ns: cpu.map(|us| us.saturating_mul(1_000)),
+        cpu_ns: parse::named(&cpu, "usage_usec").map(|us| us.saturating_mul(1_000)),
+        throttled_periods: parse::named(&cpu, "nr_throttled"),
         processes: file("pids.current").and_then(|text| parse::number(&text)),
         read_bytes: disks.map(|(read, _)| read),
         written_bytes: disks.map(|(_, written)| written),
@@ -289,6 +290,7 @@ mod tests {
     fn expected() -> Counters {
         Counters {
             cpu_ns: Some(5_000_000),
+            throttled_periods: None,
             memory_bytes: Some(700),
             charged_bytes: Some(1000),
             rss_bytes: Some(600),
@@ -310,7 +312,7 @@ mod tests {
             ("proc/42/cgroup", "0::/system.slice/docker-ID.scope\n"),
             (
                 "sys/fs/cgroup/system.slice/docker-ID.scope/cpu.stat",
-                "usage_usec 5000\nuser_usec 1\n",
+                "usage_usec 5000\nuser_usec 1\nnr_throttled 2\n",
             ),
             (
                 "sys/fs/cgroup/system.slice/docker-ID.scope/memory.current",
@@ -330,7 +332,11 @@ mod tests {
             ),
         ];
         let (_root, kernel) = kernel(&[&group[..], &NETWORK].concat());
-        assert_eq!(kernel.container(&container(&id())), Some(expected()));
+        let counters = Counters {
+            throttled_periods: Some(2),
+            ..expected()
+        };
+        assert_eq!(kernel.container(&container(&id())), Some(counters));
         // The main process has exited, and its PID was reused.
         let gone = container(&"b2".repeat(32));
         assert_eq!(kernel.container(&gone), None);

@@ -15,6 +15,8 @@ const NS_PER_S: f64 = 1e9;
 pub struct Counters {
     /// CPU time, summed over all cores.
     pub cpu_ns: Option<u64>,
+    /// The scheduler's periods in which the CPU limit was used up. Only with cgroup v2.
+    pub throttled_periods: Option<u64>,
     /// Current memory usage, excluding reclaimable page cache.
     pub memory_bytes: Option<u64>,
     /// Current memory usage, including all page cache.
@@ -40,6 +42,18 @@ pub struct Counters {
 }
 
 impl Counters {
+    /// Returns the share of the time since `before` that lay in throttled periods. The kernel's own
+    /// throttled time is summed over cores, so one short burst on many of them would look like seconds.
+    pub fn throttled_share(&self, before: &Self, elapsed: Duration) -> Option<f64> {
+        /// The period that Docker sets with a limit.
+        const PERIOD_S: f64 = 0.1;
+        let periods = self
+            .throttled_periods?
+            .checked_sub(before.throttled_periods?)?;
+        let share = periods as f64 * PERIOD_S / elapsed.as_secs_f64();
+        share.is_finite().then_some(share)
+    }
+
     /// Returns the average usage since `before`, which was sampled `elapsed` ago. A counter that
     /// `before` lacks has no rate.
     pub fn usage(&self, before: &Self, elapsed: Duration) -> Usage {

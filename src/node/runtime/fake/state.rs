@@ -136,6 +136,7 @@ impl FakeContainer {
         let cpu = time.saturating_mul(percent) / 100;
         Counters {
             cpu_ns: u64::try_from(cpu.as_nanos()).ok(),
+            throttled_periods: None,
             memory_bytes: Some(MEMORY_BYTES),
             charged_bytes: Some(MEMORY_BYTES),
             rss_bytes: Some(MEMORY_BYTES),

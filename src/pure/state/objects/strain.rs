@@ -21,7 +21,7 @@ pub struct SlowRoute {
     pub has_timeouts: bool,
 }
 
-/// A container that uses at least `percent` of one of its limits.
+/// A container that uses at least `percent` of one of its limits, or that its CPU limit often throttles.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrainedTask {
     pub task: TaskId,
