@@ -16,8 +16,8 @@ use swarmr_protocol::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
 use swarmr_protocol::load::{
-    CounterSample, DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, TaskRequests,
-    Usage,
+    CounterSample, DiskLoad, HistoryQuery, LoadHistory, NodeLoad, PathRequests, RequestSummary,
+    RouteRequests, Subject, TaskLoad, TaskRequests, Usage,
 };
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 use swarmr_protocol::release::{
@@ -628,6 +628,7 @@ fn usage_format_is_compatible_with_releases() {
         Subject::Node,
         Subject::Service(ServiceId::from_bits(1)),
         Subject::Task(TaskId::from_bits(1)),
+        Subject::Requests(ServiceId::from_bits(1)),
     ];
     for (number, of) in subjects.into_iter().enumerate() {
         let query = HistoryQuery {
@@ -638,7 +639,34 @@ fn usage_format_is_compatible_with_releases() {
         check_json_sample(&mut group, &format!("want-{number}"), &query);
     }
     check_json_sample(&mut group, "load-with-counters", &with_counters);
+    check_json_sample(&mut group, "history-of-routes", &route_history(since));
     group.finish();
+}
+
+fn route_history(since: Timestamp) -> LoadHistory {
+    let mut requests = RequestSummary {
+        errors: 1,
+        slow: 2,
+        max_ms: 3,
+        ..RequestSummary::default()
+    };
+    requests.latency[0] = 4;
+    let route = RouteRequests {
+        host: text("shop.test"),
+        path: text("/api"),
+        steps: vec![(since, requests)],
+        paths: vec![PathRequests {
+            path: text("GET /api/*"),
+            requests,
+        }],
+        troubled_at: Some(since),
+    };
+    LoadHistory {
+        since,
+        step_s: 60,
+        steps: Vec::new(),
+        routes: vec![route],
+    }
 }
 
 fn check_json_sample<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {

@@ -7,13 +7,14 @@ use serde_json::json;
 use swarmr_protocol::load::{
     NodeLoad, ProxyStatus, RouteLoad, TaskRequests, Traffic, TrafficTotals,
 };
+use swarmr_spec::extension::AlertThresholds;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::routing::{CertificateSource, HttpRoute, Routing};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Role, SecretId, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::assignment::{AssignmentCache, AssignmentDelta, Stamp};
 use swarmr_state::backup::{Backup, BackupKey, SALT_BYTES};
-use swarmr_state::command::{NewTask, NodeObservation, TaskReport};
+use swarmr_state::command::{NewTask, NodeObservation, RaiseLevel, TaskReport};
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
@@ -318,4 +319,47 @@ fn a_backup_contains_certificates_and_users() {
     assert!(restored.users().eq(state.users()));
     assert_eq!(restored.acme_account().unwrap().directory, DIRECTORY);
     assert_eq!(restored.route_authority().unwrap().certificate, "a root");
+}
+
+#[test]
+fn assigned_thresholds_are_compatible_with_releases() {
+    let thresholds = Box::new(AlertThresholds {
+        ignore_paths: vec!["/poll".to_owned()],
+        ..AlertThresholds::default()
+    });
+    let mut operations = setup();
+    for op in &mut operations {
+        if let Op::CreateService { spec, .. } = op {
+            spec.swarmr.get_or_insert_default().alerts = Some(thresholds.clone());
+            assert_eq!(op.needs(), ClusterVersion::SIXTH);
+        } else if let Op::Plan(changes) = op
+            && let [Change::CreateTask(task)] = changes.as_mut_slice()
+        {
+            // The new level takes one entry.
+            task.spec_version += 1;
+        }
+    }
+    let raise = RaiseLevel {
+        level: ClusterVersion::SIXTH,
+        seen: 1,
+        nodes: Vec::new(),
+    };
+    operations.insert(1, Op::RaiseLevel(Box::new(raise)));
+    let mut state = State::default();
+    for op in operations {
+        let reply = state.apply(state.index() + 1, Command::new(Timestamp(1_000), op));
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+    }
+    let assignment = state
+        .assignment(node(1), Stamp::default(), &BTreeSet::new())
+        .unwrap();
+    assert_eq!(assignment.specs[0].alerts.as_ref(), Some(&thresholds));
+    assert_eq!(assignment.routing.routes[0].alerts, Some(thresholds));
+    let mut group = Group::open("assigned-thresholds", Form::Named);
+    check_sample(&mut group, "assignment", &assignment);
+    let mut cache = AssignmentCache::default();
+    cache.update(&state, &BTreeSet::new());
+    let parts = cache.assignment(&state, node(1), Stamp::default()).unwrap();
+    check_sample(&mut group, "delta", &AssignmentDelta::between(None, &parts));
+    group.finish();
 }

@@ -3,6 +3,8 @@
 use serde_json::json;
 use swarmr_control::daemon::Control as _;
 use swarmr_protocol::load::{PathRequests, RequestSummary, RouteRequests};
+use swarmr_spec::NodeId;
+use swarmr_state::objects::level::ClusterVersion;
 
 use super::routes::with_traffic;
 use super::ui_client::{UiClient, assert_shows, text};
@@ -73,4 +75,22 @@ async fn a_route_links_to_its_charts_and_paths() {
     assert!(!page.contains("GET /private"), "{page}");
     let path = "/page/routes/removed.test/traffic";
     client.get(path).await.expect(404);
+}
+
+#[tokio::test]
+async fn a_node_of_an_earlier_release_is_named_and_not_asked() {
+    let server = with_history().await;
+    server
+        .control
+        .describe(NodeId::from_bits(77), |description| {
+            description.release.as_mut().unwrap().level = ClusterVersion::FIFTH;
+        });
+    let path = "/swarmr/v1/routes/stats?host=shop.test";
+    let stats = server.get(path).await.expect(200).json();
+    assert_eq!(stats["Steps"][0]["Slow"], 50);
+    let errors = stats["Errors"].to_string();
+    assert!(
+        errors.contains("eco2") && errors.contains("too old"),
+        "{errors}"
+    );
 }

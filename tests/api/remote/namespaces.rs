@@ -3,9 +3,11 @@
 use serde_json::{Value, json};
 use swarmr_client::Client;
 use swarmr_docker_api::EngineProxy;
+use swarmr_protocol::load::{NodeLoad, PathRequests, RouteRequests};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_spec::container::{LABEL_SANDBOX, LABEL_SECRET_ENV};
 use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::objects::level::Release;
 use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio_util::sync::CancellationToken;
@@ -293,4 +295,46 @@ async fn a_new_namespace_does_not_take_over_unreported_volumes() {
     let message = create("shop").await.expect(409).json()["message"].to_string();
     assert!(message.contains("shop_data on node eco2"), "{message}");
     create("sho").await.expect(201);
+}
+
+#[tokio::test]
+async fn the_history_of_a_route_has_only_the_paths_of_own_services() {
+    let cluster = Cluster::start().await;
+    let server = &cluster.manager.server;
+    let control = &server.control;
+    control.describe(REMOTE_NODE, |it| {
+        it.release = Some(Release::of_this_program())
+    });
+    control
+        .loads
+        .lock()
+        .unwrap()
+        .insert(REMOTE_NODE, NodeLoad::default());
+    for namespace in ["team", "other"] {
+        let name = format!("{namespace}_web");
+        let spec = json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "a"}},
+            "Swarmr": {"Routes": [{"Host": format!("{namespace}.test"), "Port": 80}]}});
+        server.post("/services/create", &spec).await.expect(201);
+        // Each service has once served the other's host too.
+        let history = ["team.test", "other.test"].map(|host| RouteRequests {
+            host: host.to_owned(),
+            path: "/".to_owned(),
+            paths: vec![PathRequests {
+                path: format!("GET /{name}"),
+                ..PathRequests::default()
+            }],
+            ..RouteRequests::default()
+        });
+        let id = control.state().find_service(&name).unwrap().id;
+        control.requests.lock().unwrap().insert(id, history.into());
+    }
+    let target = |host: &str| format!("/swarmr/v1/routes/stats?host={host}");
+    let of_admin = server.get(&target("other.test")).await.expect(200).json();
+    assert_eq!(of_admin["SlowestPaths"][0]["Path"], "GET /other_web");
+    let client = cluster.client().await;
+    for (host, own_paths) in [("team.test", 1), ("other.test", 0)] {
+        let stats: Value = client.get(&target(host)).await.unwrap();
+        assert_eq!(stats["SlowestPaths"].as_array().unwrap().len(), own_paths);
+        assert!(!stats.to_string().contains("other_web"), "{stats}");
+    }
 }

@@ -217,7 +217,7 @@ pub enum Subject {
     /// the service.
     Service(ServiceId),
     Task(TaskId),
-    /// The requests of each of the service's routes, with their paths. Nodes of 0.3.0 refuse it.
+    /// The requests of each of the service's routes, with their paths. It needs `Feature::RouteHistories`.
     Requests(ServiceId),
 }
 

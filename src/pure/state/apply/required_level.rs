@@ -169,6 +169,8 @@ impl Op {
                     Feature::VolumeOperations.level()
                 } else if dependencies.any(|it| it.optional || it.restart) {
                     Feature::ServiceKinds.level()
+                } else if written.is_some_and(|(_, spec)| spec.alert_thresholds().is_some()) {
+                    Feature::AlertThresholds.level()
                 } else {
                     oldest
                 }

@@ -113,6 +113,11 @@ features! {
         /// A release records when it has ended.
         ReleaseEnds;
         Oidc => "[Single sign-on](single-sign-on.md)";
+        AlertThresholds => "[A service's own thresholds for alerts](monitoring.md#slow-routes-and-exhausted-limits)";
+        RouteHistories =>
+            "[The history and paths of a route](routes.md#history-and-paths)",
+            nodes: "Those that receive its requests",
+            until_then: "`route stats` names the nodes whose requests are missing.";
         /// A rollout records that it waits for another service.
         RolloutDependencies;
         /// A rollback keeps a new service that has taken a route until the earlier one serves it again.

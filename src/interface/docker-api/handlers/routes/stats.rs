@@ -13,6 +13,7 @@ use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::load::{HistoryQuery, Subject};
+use swarmr_state::Feature;
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -35,7 +36,13 @@ pub(crate) async fn show(api: &Api, req: &BufferedRequest) -> HandlerResult {
 
     let mut sums = RouteSums::new(since, now);
     let mut queries = Vec::new();
+    let mut errors = BTreeMap::new();
     for node in state.nodes().filter(|node| node.responds()) {
+        if !node.description.supports(Feature::RouteHistories) {
+            let why = "its swarmr is too old to keep the history of routes; upgrade it there";
+            errors.insert(name(node).to_owned(), why.to_owned());
+            continue;
+        }
         for service in &services {
             let query = HistoryQuery {
                 of: Subject::Requests(*service),
@@ -50,7 +57,6 @@ pub(crate) async fn show(api: &Api, req: &BufferedRequest) -> HandlerResult {
         (node, answer)
     });
     let mut answers = answers.buffer_unordered(CONCURRENCY);
-    let mut errors = BTreeMap::new();
     while let Some((node, answer)) = answers.next().await {
         match answer {
             Ok(history) => {
