@@ -40,6 +40,36 @@ fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
     assert_eq!(read_response(&task, OUTSIDE, 9100), "outside 192.168.77.50");
 }
 
+/// An engine with the nftables backend has no rules in iptables. A switch to it leaves the jump to `DOCKER-USER`.
+#[test]
+fn a_drop_policy_does_not_cut_off_the_bridges_of_the_nftables_backend() {
+    for leftovers in [&[][..], &["-N DOCKER-USER", "-A FORWARD -j DOCKER-USER"]] {
+        let mut nodes = Nodes::new();
+        let task = nodes.add_task(0, &[APP], 11);
+        let plain = nodes.add_plain();
+        let _server = Server::start(&nodes.lab.outside(), 80, "outside");
+        let host = nodes.lab.hosts[0].netns.clone();
+        for rule in [
+            "add table ip docker-bridges",
+            "add chain ip docker-bridges filter-forward-in__docker0",
+            "add chain ip docker-bridges nat-POSTROUTING { type nat hook postrouting priority srcnat ; }",
+            "add rule ip docker-bridges nat-POSTROUTING ip saddr 172.17.0.0/16 masquerade",
+        ] {
+            exec(&host, "nft", rule);
+        }
+        exec(&host, "iptables", "-P FORWARD DROP");
+        for rule in leftovers {
+            exec(&host, "iptables", rule);
+        }
+        nodes.apply(|desired| desired.restore_engine_rules = true);
+        check(&[
+            Probe::new(&task, Kind::Tcp, (OUTSIDE, 80), true),
+            Probe::new(&plain, Kind::Tcp, (OUTSIDE, 80), true),
+        ]);
+        assert!(exec(&host, "iptables", "-S FORWARD").starts_with("-P FORWARD DROP"));
+    }
+}
+
 #[test]
 fn the_engines_rules_are_restored_after_every_kind_of_flush() {
     for engine in ENGINES {

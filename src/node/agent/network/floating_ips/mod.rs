@@ -331,3 +331,58 @@ fn instances(node: NodeId, assigned: &AssignedEntryPoint) -> Vec<Instance> {
     });
     instances.collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::{Command, Stdio};
+
+    use test_support::WaitLimit;
+
+    use super::*;
+
+    const START_LIMIT: Duration = Duration::from_secs(20);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_that_may_be_young_is_reloaded_only_later() {
+        let directory = tempfile::tempdir().unwrap();
+        let keepalived = Keepalived::beside(&directory.path().join("docker.sock"));
+        fs::create_dir(keepalived.directory()).unwrap();
+        let config = keepalived.directory().join("keepalived.conf");
+        fs::write(&config, "").unwrap();
+        // It counts as keepalived by its argument, and ends with its input.
+        let mut command = Command::new("cat");
+        command.arg("-").arg(&config);
+        command.stdin(Stdio::piped()).stdout(Stdio::null());
+        let mut process = command.spawn().unwrap();
+        for name in ["keepalived.pid", "vrrp.pid"] {
+            fs::write(keepalived.directory().join(name), process.id().to_string()).unwrap();
+        }
+        WaitLimit(START_LIMIT).block_until("the process runs", || keepalived.is_running());
+        let mut floating = FloatingIps::new(
+            keepalived,
+            watch::channel(None).1,
+            watch::channel(Verdict::default()).1,
+            watch::channel(Arc::default()).1,
+            watch::channel(NodeDescription::default()).0,
+        );
+        let instances = [Instance {
+            address: [127, 0, 0, 2].into(),
+            router_id: 1,
+            device: "absent0".to_owned(),
+            source: [127, 0, 0, 1].into(),
+            peers: Vec::new(),
+            rank: 0,
+            is_routed: false,
+        }];
+        for is_reloaded in [false, false, true] {
+            floating.supervise(&instances).await;
+            assert_eq!(floating.error, None);
+            assert_eq!(floating.applied.is_some(), is_reloaded);
+            let written = fs::read_to_string(&config).unwrap();
+            assert_eq!(written.contains("absent0"), is_reloaded);
+            tokio::time::advance(RELOAD_AFTER / 2).await;
+        }
+        process.wait().unwrap();
+    }
+}
