@@ -172,6 +172,16 @@ impl HttpRoute {
         !self.allow.is_empty() || self.basic_auth.is_some() || self.forward_auth.is_some()
     }
 
+    /// Returns whether the route gets any of its address's requests.
+    pub fn takes_requests(&self) -> bool {
+        self.weight != Some(0)
+    }
+
+    /// Returns the name of the service that `forward-auth` asks.
+    pub fn auth_service(&self) -> Option<&str> {
+        Some(&self.forward_auth.as_ref()?.service)
+    }
+
     /// Returns whether HTTP requests are redirected to HTTPS.
     pub fn redirects(&self) -> bool {
         self.redirects_for_password() || self.redirects_for_certificate()

@@ -151,6 +151,11 @@ impl ServiceSpec {
         ports.any(|port| port.publish_mode == PublishMode::Ingress)
     }
 
+    /// Returns whether the service has a route, or a port in the routing mesh.
+    pub fn is_exposed(&self) -> bool {
+        self.has_routes() || self.publishes_in_mesh()
+    }
+
     /// Returns the name of the stack that the service belongs to, if any.
     pub fn stack(&self) -> Option<&str> {
         self.labels.get(STACK_LABEL).map(String::as_str)
@@ -245,7 +250,7 @@ impl ServiceSpec {
     /// Returns whether the service needs the ingress network: it has a route or publishes a port
     /// through the routing mesh, and has no network attachments of its own.
     pub fn needs_ingress(&self) -> bool {
-        self.networks().is_empty() && (self.publishes_in_mesh() || self.has_routes())
+        self.networks().is_empty() && self.is_exposed()
     }
 
     /// Returns swarmr's additional settings for `port`, if any.

@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::routing::{ANY_HOST, HttpRoute};
-use swarmr_spec::service::PublishMode;
+use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 
 use crate::allocate::routes::route_conflict;
-use crate::objects::release_progress::StackObject;
 use crate::objects::service::{Service, redeploys};
 use crate::{RouteOwner, State};
 
@@ -43,15 +42,6 @@ impl State {
             is_wanted,
             age: (service.meta.created_at, service.id),
         }
-    }
-
-    pub(crate) fn awaits_pruning(&self, service: &Service) -> bool {
-        let release = service.spec.stack().and_then(|it| self.active_release(it));
-        release.is_some_and(|it| {
-            it.progress
-                .removals
-                .contains(&StackObject::Service(service.id))
-        })
     }
 
     /// Returns the specs of the outdated tasks that take requests, by version.
@@ -114,8 +104,7 @@ impl State {
             {
                 continue;
             }
-            let is_exposed = |spec: &ServiceSpec| spec.has_routes() || spec.publishes_in_mesh();
-            let has_old_offers = service.specs.values().any(|spec| is_exposed(spec))
+            let has_old_offers = service.specs.values().any(|spec| spec.is_exposed())
                 && !self.outdated_specs(service).is_empty();
             // Both services of a rename remain if its release neither succeeds nor rolls back.
             let has_rival = self.route_index.routes_of(service.id).iter().any(|route| {
@@ -142,12 +131,7 @@ impl State {
             .into_iter()
             .filter_map(|id| self.service(id))
         {
-            for port in service
-                .endpoint
-                .ports
-                .iter()
-                .filter(|it| it.publish_mode == PublishMode::Ingress)
-            {
+            for port in in_mesh(&service.endpoint.ports) {
                 let publishers = self
                     .service_index
                     .publishers(port.protocol, port.published_port);
@@ -170,6 +154,12 @@ pub(crate) fn scope(service: &Service) -> &str {
             .filter(|prefix| prefix.strip_suffix('_') == Some(stack))
     });
     prefix.unwrap_or(name)
+}
+
+pub(crate) fn in_mesh(ports: &[PortConfig]) -> impl Iterator<Item = &PortConfig> {
+    ports
+        .iter()
+        .filter(|it| it.publish_mode == PublishMode::Ingress)
 }
 
 /// Both routes must be normalised.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::extension::{PortBinding, ProxyProtocol};
 use swarmr_spec::nullable::is_default;
-use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
+use swarmr_spec::service::{PortConfig, Protocol};
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
-use super::offers::{Rank, scope};
+use super::offers::{Rank, in_mesh, scope};
 use crate::State;
 use crate::objects::release_progress::contend_for_host_port;
 use crate::objects::service::Service;
@@ -92,6 +92,11 @@ impl State {
         table
     }
 
+    pub(crate) fn publishers_of(&self, protocol: Protocol, port: u16) -> Vec<&Service> {
+        let ids = self.service_index.publishers(protocol, port);
+        ids.filter_map(|id| Some(&**self.service(id)?)).collect()
+    }
+
     /// Returns the ports that a service's outdated tasks have and a release has moved, each with the tasks' spec
     /// and the services that publish it now.
     pub(crate) fn given_up_ports<'a>(
@@ -108,18 +113,8 @@ impl State {
             .into_values()
             .filter(|_| has_releases)
         {
-            for port in spec
-                .ports()
-                .iter()
-                .filter(|it| it.publish_mode == PublishMode::Ingress)
-            {
-                let takers = self
-                    .service_index
-                    .publishers(port.protocol, port.published_port);
-                let takers: Vec<&Service> = takers
-                    .filter_map(|id| self.service(id))
-                    .map(Arc::as_ref)
-                    .collect();
+            for port in in_mesh(spec.ports()) {
+                let takers = self.publishers_of(port.protocol, port.published_port);
                 let can_take = |it: &&Service| {
                     it.id != service.id
                         && scope(it) == scope(service)
@@ -145,6 +140,8 @@ impl State {
             return Vec::new();
         };
         let outdated = self.outdated_specs(service);
+        let mut old_routes = outdated.values().flat_map(|spec| spec.routes());
+        let has_access_rules = old_routes.any(|it| it.is_protected());
         let has_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
         let tasks = self
             .tasks_of(service.id)
@@ -160,12 +157,7 @@ impl State {
                 ))
             })
             .collect();
-        let declared = service
-            .endpoint
-            .ports
-            .iter()
-            .filter(|it| it.publish_mode == PublishMode::Ingress);
-        let declared = declared.map(|port| (&*service.spec, port, true));
+        let declared = in_mesh(&service.endpoint.ports).map(|port| (&*service.spec, port, true));
         let mut offers = Vec::new();
         for (spec, port, is_declared) in
             declared.chain(given_up.iter().map(|it| (it.0, it.1, false)))
@@ -178,8 +170,9 @@ impl State {
                 .iter()
                 .filter(|(task, _)| own_target(task).is_some())
                 .count() as u64;
-            // A port that no task offers yet is tried on the old ones.
-            let fallback = Some(port.target_port).filter(|_| is_declared && offering == 0);
+            // A port that no task offers yet is tried on the old ones, unless that gets around their access rules.
+            let is_tried = is_declared && offering == 0 && !has_access_rules;
+            let fallback = is_tried.then_some(port.target_port);
             let serving = tasks.iter().filter_map(|&(task, address)| {
                 let target = own_target(task).or(fallback)?;
                 let listens =

@@ -106,9 +106,11 @@ impl State {
                 .entry(self.task(backend.task)?.spec_version)
                 .or_default() += u64::from(backend.weight > 0);
         }
-        let release = service.spec.stack().and_then(|it| self.active_release(it));
+        let release = self.release_of(service);
+        let is_rolling_back = release.is_some_and(|it| it.is_rolling_back());
         let is_changing = !outdated.is_empty()
             || before.is_some()
+            || (is_rolling_back && self.awaits_pruning(service))
             || release.is_some_and(|it| it.progress.undo.services.contains_key(service.name()));
         let no_rank = self.rank_offer(service, false, 0, false);
         let offer = |route: HttpRoute, versions: Vec<u64>, is_declared: bool| Offer {
@@ -168,7 +170,7 @@ impl State {
                 let mut free = versions.clone();
                 for other in offers.iter().filter(|it| is_same_address(&it.route, &old)) {
                     free.retain(|it| {
-                        other.route.weight == Some(0) || !other.ports.contains_key(it)
+                        !(other.route.takes_requests() && other.ports.contains_key(it))
                     });
                 }
                 // Without tasks, it still names the earlier authentication service.
@@ -176,15 +178,13 @@ impl State {
             }
         }
         for it in &mut offers {
-            let receives = it.route.weight != Some(0);
-            let count: u64 = it
-                .ports
-                .keys()
-                .filter(|_| receives)
-                .filter_map(|version| tasks.get(version))
-                .sum();
+            let receives = it.route.takes_requests();
+            let counts = it.ports.keys().filter_map(|version| tasks.get(version));
+            let count: u64 = if receives { counts.sum() } else { 0 };
             let needs_no_task = receives && (service.wakes() || it.route.redirect_to.is_some());
             it.rank = self.rank_offer(service, it.is_declared, count, needs_no_task);
+            // An address that a rollback has given back had its requests before.
+            it.is_new &= !(is_rolling_back && it.rank.can_serve);
         }
         let base = RoutedService {
             service: service.id,
@@ -199,8 +199,8 @@ impl State {
     }
 
     /// Returns the spec that the running release, or its rollback, has replaced.
-    fn spec_before_release(&self, service: &Service) -> Option<&ServiceSpec> {
-        let active = self.active_release(service.spec.stack()?)?;
+    pub(crate) fn spec_before_release(&self, service: &Service) -> Option<&ServiceSpec> {
+        let active = self.release_of(service)?;
         if active.is_rolling_back() && active.progress.changed.contains(&service.id) {
             return Some(&active.release.service(service.name())?.spec);
         }
@@ -380,7 +380,7 @@ fn has_same_form(one: &HttpRoute, other: &HttpRoute) -> bool {
             it.protocol,
             it.backend_tls.is_some(),
             it.redirect_to.is_some(),
-            it.weight == Some(0),
+            it.takes_requests(),
         )
     };
     is_same_address(one, other) && form(one) == form(other)

@@ -37,49 +37,28 @@ impl State {
         if !replaces_tasks || outdated.is_empty() {
             return Vec::new();
         }
-        let receives = |route: &HttpRoute| route.weight != Some(0);
-        let asks = |route: &HttpRoute| {
-            route
-                .forward_auth
-                .as_ref()
-                .is_some_and(|it| it.service == from.name())
-        };
-        let declared = |route: &HttpRoute| self.declared_for(route, |_, other| receives(other));
+        let asks = |route: &HttpRoute| route.auth_service() == Some(from.name());
+        let declared = |route: &HttpRoute| self.declared_for(route, |_, it| it.takes_requests());
         let kept = self.route_index.routes_of(from.id);
         let own = outdated
             .values()
             .flat_map(|spec| self.effective_routes(spec));
         let own = own.filter(|old| {
-            receives(old)
-                && !kept
-                    .iter()
-                    .any(|it| receives(it) && is_same_address(it, old))
+            let mut kept = kept.iter().filter(|it| it.takes_requests());
+            old.takes_requests() && !kept.any(|it| is_same_address(it, old))
         });
-        let saved = active
-            .into_iter()
-            .flat_map(|it| it.progress.undo.services.values().flatten());
-        let undone = active
-            .filter(|_| is_rolling_back)
-            .into_iter()
-            .flat_map(|it| &it.release.services);
-        let asking = (saved
-            .map(|it| &it.target.spec)
-            .chain(undone.map(|it| &it.spec)))
-        .flat_map(|spec| self.effective_routes(spec))
-        .filter(|old| asks(old) && !declared(old).iter().any(|(_, new)| asks(new)));
+        let asking = self
+            .stack_services(stack)
+            .filter_map(|it| self.spec_before_release(it))
+            .flat_map(|spec| self.effective_routes(spec))
+            .filter(|old| asks(old) && !declared(old).iter().any(|(_, new)| asks(new)));
 
         let mut given_up: Vec<(String, Vec<&Service>)> = Vec::new();
         for old in own.chain(asking) {
-            let needed = declared(&old).into_iter().flat_map(|(owner, new)| {
-                let auth = new.forward_auth.as_ref().map(|it| it.service.as_str());
-                std::iter::once(owner.name).chain(auth)
-            });
-            given_up.push((
-                old.address(),
-                needed
-                    .filter_map(|name| self.find_service_named(name))
-                    .collect(),
-            ));
+            let takers = declared(&old).into_iter();
+            let names = takers.flat_map(|(owner, new)| [Some(owner.name), new.auth_service()]);
+            let needed = names.filter_map(|name| self.find_service_named(name?));
+            given_up.push((old.address(), needed.collect()));
         }
         for (_, port, takers) in self.given_up_ports(from) {
             given_up.push((format!("{}/{}", port.published_port, port.protocol), takers));

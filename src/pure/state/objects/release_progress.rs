@@ -17,7 +17,7 @@ use super::migration::can_complete;
 use super::registry_auth::RegistryAuths;
 use super::release::Release;
 use super::service::{Previous, Service};
-use crate::State;
+use crate::{Feature, State};
 
 /// The remaining work of a release that is deploying, or is being rolled back after its failure.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -155,28 +155,40 @@ impl State {
         })
     }
 
+    /// Returns the running release of a service's stack.
+    pub(crate) fn release_of(&self, service: &Service) -> Option<ActiveRelease<'_>> {
+        self.active_release(service.spec.stack()?)
+    }
+
+    /// Returns whether the running release, or its rollback, ends by removing a service.
+    pub(crate) fn awaits_pruning(&self, service: &Service) -> bool {
+        let object = StackObject::Service(service.id);
+        let release = self.release_of(service);
+        release.is_some_and(|it| it.progress.removals.contains(&object))
+    }
+
     /// Returns whether a service keeps what it shares with a successor until the running release has ended:
     /// the release is going to prune it, or is being rolled back to it.
     pub(crate) fn is_incumbent(&self, service: &Service) -> bool {
-        let release = service.spec.stack().and_then(|it| self.active_release(it));
-        release.is_some_and(|release| {
-            let object = StackObject::Service(service.id);
-            release.progress.removals.contains(&object) != release.is_rolling_back()
-        })
+        let release = self.release_of(service);
+        release.is_some_and(|it| self.awaits_pruning(service) != it.is_rolling_back())
     }
-}
 
-/// Returns whether two services should not exist together, as after a rename: they have a published port or
-/// a route's host in common, or write to the same volume or path.
-pub fn are_exclusive(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let hosts =
-        |spec: &ServiceSpec| -> BTreeSet<_> { spec.routes().iter().map(|it| it.host()).collect() };
-    !hosts(one).is_disjoint(&hosts(other)) || cannot_coexist(one, other)
-}
-
-/// Like [`are_exclusive`], but the services may have hosts in common.
-pub(crate) fn cannot_coexist(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    common_ports(one, other).next().is_some() || cannot_overlap(one, other)
+    /// Returns whether a rollback begins by removing a new service, because it may hold what an earlier one
+    /// needs: a published port, a volume, a path or, at level 5, a route's host.
+    pub(crate) fn obstructs_undo(&self, new: &ServiceSpec, undo: &UndoLog) -> bool {
+        let hosts = |spec: &ServiceSpec| -> BTreeSet<_> {
+            spec.routes().iter().map(|it| it.host()).collect()
+        };
+        let mut earlier = undo.services.values().flatten().map(|it| &*it.target.spec);
+        earlier.any(|old| {
+            self.service_named(&old.name).is_none()
+                || common_ports(new, old).next().is_some()
+                || cannot_overlap(new, old)
+                || !(self.supports(Feature::RoutesOutlastRollback)
+                    || hosts(new).is_disjoint(&hosts(old)))
+        }) || undo.selector_services.values().any(Option::is_some)
+    }
 }
 
 /// Returns each pair of the specs' ports that have the same fixed number.
@@ -201,8 +213,8 @@ pub(crate) fn contend_for_host_port(one: &ServiceSpec, other: &ServiceSpec) -> b
     })
 }
 
-/// Like [`are_exclusive`], for the time in which one service takes over from the other. They can then have
-/// hosts and ports of the routing mesh in common.
+/// Returns whether one service cannot run while it takes over from the other. They can have hosts and ports
+/// of the routing mesh in common.
 pub fn cannot_overlap(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let written = |spec: &ServiceSpec| -> BTreeSet<_> {
         let mounts = spec

@@ -42,7 +42,7 @@ impl Footprint {
         // Factors are clamped so that the totals cannot overflow, whatever is stored.
         let replicas = replicas.min(MAX_REPLICAS);
         let names = spec.networks().iter().map(|it| 1 + it.aliases.len());
-        let is_meshed = spec.publishes_in_mesh() || spec.has_routes();
+        let is_meshed = spec.is_exposed();
         let names = names.sum::<usize>().max(is_meshed.into());
         let records = (names as u64 * spec.ports().len().max(1) as u64).min(1 << 24);
         let routes = (spec.routes().len() as u64).min(1 << 24);

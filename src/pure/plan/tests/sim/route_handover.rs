@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     /// Begins a release that prunes, and returns the gaps of its plan. With `promises`, all other requests that
-    /// are answered now and have a route afterwards must be answered throughout.
+    /// are answered now and have a route afterwards must be answered throughout, also in a rollback.
     fn begin(&mut self, stack: &RoutedStack, promises: bool) -> Vec<Gap> {
         let mut effects = Vec::new();
         for name in stack.services.keys() {
@@ -118,6 +118,7 @@ impl Cluster {
                 .services
                 .contains_key(it.name().trim_start_matches("shop_"))
         });
+        let fails = stack.services.values().any(|it| *it == HANGS);
         let commit = ReleaseCommit {
             stack: STACK.to_owned(),
             author: "ci".to_owned(),
@@ -129,11 +130,7 @@ impl Cluster {
             skipped: [].into(),
             baseline: Baseline::default(),
             always_rolls_back: true,
-            timeout: stack
-                .services
-                .values()
-                .any(|it| *it == HANGS)
-                .then_some(Nanos::from_secs(60)),
+            timeout: fails.then_some(Nanos::from_secs(60)),
             is_rotation: false,
             snapshot: None,
             inputs: None,
@@ -148,7 +145,9 @@ impl Cluster {
             promises
                 && is_answered(&assignment, request)
                 && stack.route_for(request).is_some()
-                && !gaps.iter().any(|gap| covers(&gap.address, request))
+                && !gaps.iter().any(|gap| {
+                    covers(&gap.address, request) && (fails || gap.cause != GapCause::Rollback)
+                })
         }));
         self.propose(ReleaseStep::Commit(commit).into());
         gaps
@@ -347,7 +346,7 @@ fn run_releases(cluster: &mut Cluster, releases: Vec<(Vec<u64>, Ending)>) {
                     .values_mut()
                     .nth(index % count)
                     .expect("a service") = HANGS;
-                cluster.begin(&broken, false);
+                cluster.begin(&broken, is_settled);
                 assert!(
                     !cluster.finish(),
                     "the release succeeds\n{}",
@@ -413,4 +412,31 @@ fn a_swap_with_new_code_is_announced() {
         ]
     );
     assert!(cluster.finish(), "{}", cluster.report());
+}
+
+#[test]
+fn a_rollback_that_removes_the_new_service_first_is_announced() {
+    let mut cluster = Cluster::new(1, ClusterVersion::OLDEST_LIVE);
+    let mut stack = moved_to("app3");
+    stack.services.insert("worker".to_owned(), HANGS);
+    let gap = Gap {
+        address: "a.test".to_owned(),
+        service: "shop_app1".to_owned(),
+        cause: GapCause::Rollback,
+    };
+    assert_eq!(cluster.begin(&stack, true), [gap]);
+    assert!(!cluster.finish(), "{}", cluster.report());
+}
+
+#[test]
+fn a_new_path_that_never_serves_stays_with_the_shorter_one_in_the_rollback() {
+    let mut cluster = Cluster::new(1, ClusterVersion::NEWEST);
+    let mut stack = RoutedStack::default();
+    let mut route = stack.routes["a.test"].clone();
+    "app3".clone_into(&mut route.service);
+    stack.routes.insert("a.test/api", route);
+    stack.services.insert("app3".to_owned(), HANGS);
+    assert_eq!(cluster.begin(&stack, true), []);
+    assert_eq!(cluster.promised, ADDRESSES);
+    assert!(!cluster.finish(), "{}", cluster.report());
 }

@@ -15,7 +15,7 @@ use crate::objects::migration::can_complete;
 use crate::objects::rejected::Rejected;
 use crate::objects::release::{Release, ReleaseOutcome, ReleaseStatus};
 use crate::objects::release_progress::{
-    Baseline, ReleaseProgress, SavedService, StackObject, UndoLog, are_exclusive, cannot_coexist,
+    Baseline, ReleaseProgress, SavedService, StackObject, UndoLog,
 };
 use crate::objects::selector::route_id;
 use crate::objects::task::DesiredState;
@@ -219,15 +219,7 @@ impl State {
             let StackObject::Service(id) = object else {
                 continue;
             };
-            let spec = self.require_service(id)?.spec.clone();
-            let has_successor = saved().any(|it| {
-                self.service_named(&it.target.spec.name).is_none()
-                    || if self.supports(Feature::RoutesOutlastRollback) {
-                        cannot_coexist(&spec, &it.target.spec)
-                    } else {
-                        are_exclusive(&spec, &it.target.spec)
-                    }
-            }) || undo.selector_services.values().any(Option::is_some);
+            let has_successor = self.obstructs_undo(&self.require_service(id)?.spec, undo);
             if obsolete_migrations.contains(&id) {
                 self.skip_migration(index, at, id);
                 removals.push(object);

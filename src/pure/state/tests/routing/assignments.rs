@@ -335,6 +335,39 @@ fn a_path_that_is_given_up_gets_the_protection_of_the_shorter_one() {
 }
 
 #[test]
+fn an_open_offer_that_wins_a_tie_does_not_lead_to_protected_tasks() {
+    let protected = "a.test/api=80,allow=10.0.0.0/8";
+    let open = "a.test/api=80,strip-prefix";
+    for (old, new) in [(protected, open), (open, protected)] {
+        let mut cluster = CheckedCluster::new();
+        let ahead = cluster.after(|log| {
+            log.create(1, routed("web", &[old]));
+            log.running(1, 1, 1);
+            accepted(update_spec(log, 1, image(routed("web", &[new]), "web:2")));
+        });
+        let tied = cluster.after(|log| log.running(2, 1, 2));
+        for (routing, is_protected, backend) in [(ahead, true, 1), (tied, new == protected, 2)] {
+            assert_eq!(routing.routes.len(), 1);
+            let entry = &routing.routes[0];
+            assert_eq!(entry.route.is_protected(), is_protected, "{old} to {new}");
+            assert!(entry.backends.iter().map(|it| it.task).eq([task(backend)]));
+        }
+    }
+}
+
+#[test]
+fn a_new_port_does_not_lead_to_old_tasks_behind_an_access_rule() {
+    for (old, backends) in [("a.test=80", 1), ("a.test=80,allow=10.0.0.0/8", 0)] {
+        let mut log = Log::started();
+        log.create(1, routed("web", &[old]));
+        log.running(1, 1, 1);
+        let new = publishing(routed("web", &["a.test=80"]), 8080, PublishMode::Ingress);
+        accepted(update_spec(&mut log, 1, image(new, "web:2")));
+        assert_eq!(log.state.published_ports()[0].backends.len(), backends);
+    }
+}
+
+#[test]
 fn a_moved_port_stays_with_the_old_tasks_until_its_new_service_serves() {
     let publishers = |cluster: &mut CheckedCluster| {
         cluster.sessions.sync(&cluster.log.state);
