@@ -225,6 +225,46 @@ fn a_restore_succeeds_only_if_its_services_are_back() {
     }
 }
 
+fn restore_operation(id: u64, phase: &str) -> serde_json::Value {
+    let volume = json!({"Name": "db", "Node": "h1", "NodeID": NODE, "Time": LATER});
+    json!({"ID": id, "Kind": "restore", "Volumes": [volume], "Phase": phase})
+}
+
+fn restore_that_is_seen_as(responses: &[(u16, &str)]) -> Canned {
+    let begun = restore_operation(4, "waiting").to_string();
+    Canned::start(&[
+        ("GET /swarmr/v1/volume-operations", &[(200, "[]")]),
+        ("POST /swarmr/v1/volume-operations", &[(200, &begun)]),
+        ("GET /swarmr/v1/volume-operations/4", responses),
+    ])
+}
+
+#[test]
+fn a_restore_whose_work_fails_exits_with_the_code_of_the_cause() {
+    for (kind, code) in [
+        ("invalid", 1),
+        ("not_found", 3),
+        ("conflict", 4),
+        ("unreachable", 6),
+    ] {
+        let mut ended = restore_operation(4, "ended");
+        ended["Error"] = json!("no download");
+        ended["ErrorKind"] = json!(kind);
+        let daemon = restore_that_is_seen_as(&[(200, &ended.to_string())]);
+        daemon.assert_fails("volume restore db --from offsite", code, "no download");
+    }
+}
+
+#[test]
+fn a_restore_whose_services_cannot_be_watched_does_not_succeed() {
+    let starting = restore_operation(4, "starting").to_string();
+    let gone = r#"{"message": "no such operation: 4"}"#;
+    let daemon = restore_that_is_seen_as(&[(200, &starting), (404, gone)]);
+    let result = daemon.run_line("volume restore db --from offsite");
+    assert!(result.stdout.contains("restored volume db"), "{result:?}");
+    assert_ne!(result.code, 0, "{result:?}");
+}
+
 #[test]
 fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
     let volume = |name: &str, status: &str, backups: Value| {

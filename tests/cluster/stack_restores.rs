@@ -162,6 +162,7 @@ fn a_restore_runs_the_migrations_only_if_it_keeps_the_current_release() -> Resul
     let shop = Shop::start()?;
     shop.refused("stack restore shop --yes", 3, "has no snapshot")?;
     let id = run(&shop.local[0], "stack snapshot create shop");
+    assert!(run(&shop.local[0], "audit").contains("stack snapshot create"));
     shop.write("shop", "later")?;
     shop.upgrade()?;
     shop.refused("stack restore shop --time 48h --yes", 3, "as old as")?;
@@ -215,30 +216,68 @@ fn a_copy_is_prepared_before_its_servers_start_and_leaves_production_alone() -> 
 }
 
 #[test]
-fn a_client_copies_only_a_stack_in_which_it_is_an_operator() -> Result<()> {
+fn a_client_copies_only_a_stack_that_an_admin_has_granted() -> Result<()> {
     let shop = Shop::start()?;
     let manager = &shop.local[0];
     // The node's own port is UDP, so the same number is free for TCP.
     let address = manager.address();
     let (_, port) = address.rsplit_once(':').context("no port")?;
     run(manager, &format!("update --api-port {port}"));
-    let copy = |credentials: &str| {
+    let credentials = run(manager, "client create previews --stack previews");
+    let as_preview = |line: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
         command
-            .args("-n previews deploy -E preview-1 --data-from production --yes".split(' '))
+            .args(line.split(' '))
             .current_dir(&shop.directory)
             .env("SWARMR_SOCKET", manager.socket())
-            .env("SWARMR_CREDENTIALS", credentials);
+            .env("SWARMR_CREDENTIALS", &credentials);
         Output::of(&mut command)
     };
-    let refused = copy(&run(manager, "client create previews --stack previews"))?;
+    let copy = "-n previews deploy -E preview-1 --data-from production --yes";
+    let refused = as_preview(copy)?;
     assert_eq!(refused.code, Some(3), "{refused}");
-    assert!(refused.stderr.contains("operator role"), "{refused}");
+    assert!(refused.stderr.contains("--copy-source"), "{refused}");
     assert_eq!(shop.snapshots(), "");
 
-    let granted = "client create granted --stack previews --stack shop";
-    copy(&run(manager, granted))?.ok()?;
-    shop.expect("previews_shop-preview-1", "1", 1)
+    run(manager, "namespace update previews --copy-source shop");
+    as_preview(copy)?.ok()?;
+    shop.expect("previews_shop-preview-1", "1", 1)?;
+    assert!(run(manager, "audit").contains("stack snapshot copy"));
+    assert!(!as_preview("service ls")?.ok()?.contains(" shop_db"));
+
+    run(manager, "namespace update previews --copy-source-rm shop");
+    assert_eq!(as_preview(copy)?.code, Some(3));
+    Ok(())
+}
+
+#[test]
+fn a_copy_needs_a_job_or_a_declaration_and_its_volumes_are_the_stacks_own() -> Result<()> {
+    let shop = Shop::start()?;
+    let path = shop.directory.path().join("compose.yaml");
+    let mut file: serde_json::Value = serde_json::from_str(&fs::read_to_string(&path)?)?;
+    let services = file["services"].as_object_mut().context("no services")?;
+    services.remove("scrub");
+    fs::write(&path, file.to_string())?;
+    let copy = "deploy -E staging --data-from production --yes";
+    shop.refused(copy, 4, "on_copy: none")?;
+    assert_eq!(shop.snapshots(), "");
+
+    file["x-swarmr"] = json!({"on_copy": "none"});
+    fs::write(&path, file.to_string())?;
+    shop.ok(copy)?;
+    shop.expect("shop-staging", "1", 1)?;
+
+    shop.ok("service create -d --name report --mount src=shop-staging_rows,dst=/data db:1")?;
+    shop.refused(copy, 4, "service report is not of this stack")?;
+    shop.ok("service rm report")?;
+
+    // Without its services, only their label shows whose the volumes are.
+    shop.ok("stack rm --detach=false shop-staging")?;
+    eventually("the volumes are removed", WAIT_LIMIT, || {
+        shop.swarmr("stack rm --volumes shop-staging")?;
+        ensure!(!shop.ok("volume ls -q")?.contains("shop-staging_"));
+        Ok(())
+    })
 }
 
 #[test]

@@ -195,3 +195,37 @@ fn extended_one_command_fails_over_all_replicated_volumes_of_a_node() -> Result<
     assert_eq!(listed, "mail, rows:succeeded");
     Ok(())
 }
+
+#[test]
+fn extended_the_cluster_moves_every_volume_and_drains_the_node_without_a_client() -> Result<()> {
+    let local = two_named_nodes();
+    let manager = &local[0];
+    for name in ["mail", "rows"] {
+        run(manager, &format!("volume bind {name} n2"));
+        let mount = format!("--mount src={name},dst=/data");
+        run(
+            manager,
+            &format!("service create -q --name {name} {mount} db:1"),
+        );
+        let row = format!("fake-volumes/{name}/_data/row");
+        fs::write(local[1].state_dir().join(row), name)?;
+    }
+    let availability = || run(manager, "node inspect --format {{.Spec.Availability}} n2");
+    let refused = manager.swarmr(&["node", "drain", "--move-volumes", "n1", "n2"])?;
+    assert_eq!(refused.code, Some(4), "{refused}");
+    assert_eq!(availability(), "active");
+
+    let request = json!({"Drain": {"Nodes": ["n2"]}});
+    let operation = manager.api().post(OPERATIONS, &request)?["ID"].to_string();
+    let ended = wait_for_phase(manager, &operation, "ended")?;
+    assert!(ended["Error"].is_null(), "{ended}");
+    assert_eq!(availability(), "drain");
+    for name in ["mail", "rows"] {
+        let task = check_converged(&manager.api(), name, 1)?.remove(0);
+        assert_eq!(text(&task, "/NodeID"), id(manager)?);
+        let row = format!("fake-volumes/{name}/_data/row");
+        assert_eq!(fs::read_to_string(manager.state_dir().join(row))?, name);
+    }
+    assert!(run(manager, "audit").contains("node drain"));
+    Ok(())
+}

@@ -811,6 +811,7 @@ fn volume_stream_format_is_compatible_with_releases() {
             stop: true,
             force: false,
             keep_as: None,
+            stack: None,
         },
         ArchiveMessage::Ready {
             running: vec![text("db.1")],
@@ -826,6 +827,7 @@ fn volume_stream_format_is_compatible_with_releases() {
             stop: true,
             force: false,
             keep_as: None,
+            stack: None,
         },
         ArchiveMessage::Progress { done: 1, total: 2 },
         ArchiveMessage::CheckTask {
@@ -868,6 +870,7 @@ fn volume_stream_format_is_compatible_with_releases() {
             stop: true,
             force: true,
             keep_as: Some(text("ba9876543210")),
+            stack: Some(text("shop")),
         },
         ArchiveMessage::RestoreDeleted {
             volume: text("rows"),

@@ -1,7 +1,8 @@
 //! Samples of the snapshots of stacks, from level 6 on.
 
 use golden::{Form, Group};
-use swarmr_spec::Timestamp;
+use swarmr_spec::namespace::NamespaceSpec;
+use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::objects::stack_snapshot::{
     AssignedSnapshot, KeptSnapshots, SnapshotCause, SnapshotPart, StackSnapshot,
 };
@@ -31,6 +32,7 @@ fn stack_snapshot_formats_are_compatible_with_releases() {
         SnapshotCause::BeforeRelease,
         SnapshotCause::Replaced,
         SnapshotCause::Requested,
+        SnapshotCause::Copied,
     ];
     check_all_variants(&mut group, (CODE, "SnapshotCause"), &causes);
     let kept = KeptSnapshots {
@@ -56,5 +58,15 @@ fn stack_snapshot_formats_are_compatible_with_releases() {
         removed_at: Some(Timestamp(2_000)),
     };
     check_sample(&mut group, "assigned", &assigned);
+    let namespace = NamespaceSpec {
+        name: "previews".to_owned(),
+        copy_sources: vec!["shop".to_owned()],
+        ..NamespaceSpec::default()
+    };
+    check_sample(&mut group, "copy-sources", &namespace);
+    let job = serde_json::json!({"Name": "shop_scrub", "Swarmr": {"Kind": "job", "OnCopy": true}});
+    let job: ServiceSpec = serde_json::from_value(job).unwrap();
+    assert!(job.runs_on_copy());
+    check_sample(&mut group, "on-copy", &job);
     group.finish();
 }

@@ -4,8 +4,8 @@ use golden::{Form, Group};
 use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
 use swarmr_state::objects::release_progress::{ReleaseFailure, ReleaseFailureKind};
 use swarmr_state::objects::volume::{
-    GroupFailover, Member, MemberRole, MemberStage, Members, OperationChange, OperationSpec,
-    OperationStep, Restore, RestoreSource, VolumeRestore, Work,
+    Drain, GroupFailover, Member, MemberRole, MemberStage, Members, OperationChange, OperationSpec,
+    OperationStep, QueuedMove, Restore, RestoreSource, VolumeRestore, Work, WorkErrorKind,
 };
 
 use super::check_all_variants;
@@ -111,6 +111,10 @@ fn steps() -> Vec<OperationStep> {
             error: error(),
             uncertain: [volume()].into(),
         },
+        OperationStep::Fail {
+            error: error(),
+            kind: WorkErrorKind::NotFound,
+        },
     ]
 }
 
@@ -126,6 +130,16 @@ fn volume_operation_formats_are_compatible_with_releases() {
                 stacks: ["shop".to_owned()].into(),
                 manager: Some(node(1)),
                 timeout: Some(Nanos::from_secs(60)),
+                drain: Some(Drain {
+                    nodes: [node(1)].into(),
+                    limit: Some(Nanos::ZERO),
+                    queue: vec![QueuedMove {
+                        volume: volume(),
+                        stacks: ["shop".to_owned()].into(),
+                        targets: vec![node(2)],
+                    }],
+                    targets: vec![node(2)],
+                }),
             },
             release: None,
             members: members(),

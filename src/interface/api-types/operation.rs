@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use swarmr_state::State;
+pub use swarmr_state::objects::volume::WorkErrorKind;
 use swarmr_state::objects::volume::{self, RestoreSource, VolumeOperation, Work};
 
 use crate::protection::BackupRestore;
@@ -42,6 +43,9 @@ pub struct Operation {
     /// Why it has failed. It then still starts the services that it has stopped.
     #[serde(skip_serializing_if = "is_default")]
     pub error: String,
+    /// The kind of `Error`, if the work has failed in a way that programs can act on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_kind: Option<WorkErrorKind>,
     /// The service that did not come back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<ReleaseFailure>,
@@ -139,6 +143,14 @@ pub enum OperationCreate {
         #[serde(default)]
         force: bool,
     },
+    /// Moves the volumes off the nodes, one after the other, and then drains the nodes. If they have no
+    /// volume to move, nothing is done.
+    Drain {
+        nodes: Vec<String>,
+        /// As `drainTimeout` of a node's update.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeout: Option<Nanos>,
+    },
 }
 
 /// The failover of a volume, and of those that are mounted together with it.
@@ -233,6 +245,7 @@ pub fn render(operation: &VolumeOperation, state: &State, now: Timestamp) -> Ope
         },
         blocks_deployments: operation.blocks_releases(),
         error: operation.error.clone().unwrap_or_default(),
+        error_kind: operation.error_kind,
         failure: operation.failure.clone(),
         warnings: requested.chain(&operation.warnings).cloned().collect(),
         replaced_snapshot: kept.cloned().unwrap_or_default(),

@@ -36,6 +36,7 @@ impl Snapshot {
             Some(SnapshotCause::BeforeRelease) => "before a release",
             Some(SnapshotCause::Replaced) => "replaced by a restore",
             Some(SnapshotCause::Requested) => "requested",
+            Some(SnapshotCause::Copied) => "for a copy",
             None => "backup",
         }
     }
@@ -62,6 +63,9 @@ pub struct RestoreOptions {
     /// The stack whose present data a deployment copies.
     #[serde(skip_serializing_if = "is_default")]
     pub source_stack: String,
+    /// Allows a copy that no job with `Swarmr.OnCopy` prepares.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unprepared: bool,
 }
 
 /// What runs on the restored data.

@@ -150,6 +150,10 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         // The source of a restore, and its release, are authorized when they are chosen.
         Op::ChangeOperation(change) => {
             let spec = state.changed_operation(change);
+            // The nodes and the volumes of a drain are authorized when they are chosen.
+            if spec.is_some_and(|it| it.drain.is_some()) {
+                policy.cluster_wide("draining a node")?;
+            }
             for name in spec.iter().flat_map(|it| it.work.volumes()) {
                 if spec.is_some_and(|it| matches!(it.work, Work::Failover { .. })) {
                     policy.read_volume_group(&name)?;

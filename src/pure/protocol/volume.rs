@@ -116,6 +116,9 @@ pub enum ArchiveMessage {
         /// it has one. A missing volume is an empty part. Nodes below format level 6 ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         keep_as: Option<String>,
+        /// The stack whose label the volume gets if it is new. Nodes below format level 6 ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stack: Option<String>,
     },
     Ready {
         /// For a backup, the names of some of the running containers that mount the volume.
@@ -135,6 +138,8 @@ pub enum ArchiveMessage {
         force: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         keep_as: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stack: Option<String>,
     },
     /// Bytes restored so far. `total` is 0 if it is unknown.
     Progress {
@@ -185,6 +190,8 @@ pub enum ArchiveMessage {
         force: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         keep_as: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stack: Option<String>,
     },
     /// Like `RestoreBackup`, from deleted data, which moves back into the volume. If that has happened
     /// already with the same `keep_as`, it succeeds without a change.

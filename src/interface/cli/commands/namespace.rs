@@ -74,6 +74,9 @@ pub(crate) struct UpdateArgs {
     /// Stop sharing a network with the namespace
     #[arg(long, value_name = "NETWORK")]
     shared_network_rm: Vec<String>,
+    /// Stop letting the namespace copy the data of a stack
+    #[arg(long, value_name = "STACK")]
+    copy_source_rm: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -105,6 +108,10 @@ struct Settings {
     /// name; may be repeated
     #[arg(long, value_name = "NETWORK")]
     shared_network: Vec<String>,
+    /// Let the namespace's operators copy all data of this stack with "deploy --data-from", given by its
+    /// full name; may be repeated
+    #[arg(long, value_name = "STACK")]
+    copy_source: Vec<String>,
 }
 
 /// Checks the text of `--quota`. It is kept as text, because it changes only the limits that it names.
@@ -113,7 +120,12 @@ fn quota(text: &str) -> Result<String, ParseError> {
 }
 
 impl Settings {
-    fn apply(&self, spec: &mut NamespaceSpec, unshared: &[String]) -> Result<(), Failure> {
+    fn apply(
+        &self,
+        spec: &mut NamespaceSpec,
+        unshared: &[String],
+        revoked: &[String],
+    ) -> Result<(), Failure> {
         for text in &self.quota {
             spec.quota.set(text)?;
         }
@@ -123,6 +135,12 @@ impl Settings {
         set_amounts(&mut spec.default_reservations, reservations);
         Clearable::apply(self.weight.as_ref(), &mut spec.weight);
         Clearable::apply(self.max_priority.as_ref(), &mut spec.max_priority);
+        objects::merge_names(
+            &mut spec.copy_sources,
+            "copy-source",
+            revoked,
+            &self.copy_source,
+        )?;
         let networks = &mut spec.shared_networks;
         objects::merge_names(networks, "shared-network", unshared, &self.shared_network)
     }
@@ -150,13 +168,14 @@ pub(crate) async fn run(context: &Context, command: NamespaceCommand) -> Result<
                 labels: args.labels.labels(),
                 ..NamespaceSpec::default()
             };
-            args.settings.apply(&mut spec, &[])?;
+            args.settings.apply(&mut spec, &[], &[])?;
             objects::create::<Namespace>(context, &spec).await
         }
         NamespaceCommand::Update(args) => {
             let change = |spec: &mut NamespaceSpec| {
                 args.labels.apply(&mut spec.labels)?;
-                args.settings.apply(spec, &args.shared_network_rm)
+                args.settings
+                    .apply(spec, &args.shared_network_rm, &args.copy_source_rm)
             };
             objects::update::<Namespace>(context, &args.name, change).await
         }
@@ -217,6 +236,9 @@ impl Object for Namespace {
         safe_writeln!(text, "Waiting Tasks:\t{}", self.waiting_tasks);
         if !spec.shared_networks.is_empty() {
             safe_writeln!(text, "Shared Networks: {}", spec.shared_networks.join(" "));
+        }
+        if !spec.copy_sources.is_empty() {
+            safe_writeln!(text, "Copy Sources:\t{}", spec.copy_sources.join(" "));
         }
         if spec.default_reservations.is_some() || spec.default_limits.is_some() {
             safe_writeln!(text, "Defaults:");

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::format::age;
-use swarmr_api_types::operation::{Operation, OperationCreate, OperationKind};
+use swarmr_api_types::operation::{Operation, OperationCreate, OperationKind, WorkErrorKind};
 use swarmr_client::api;
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
@@ -245,6 +245,12 @@ async fn failure(context: &Context, operation: &Operation) -> Failure {
         operation.volume_names(),
         operation.error
     ));
+    failure.exit = match operation.error_kind {
+        Some(WorkErrorKind::NotFound) => Exit::NotFound,
+        Some(WorkErrorKind::Conflict) => Exit::Conflict,
+        Some(WorkErrorKind::Unreachable) => Exit::Unreachable,
+        Some(WorkErrorKind::Invalid) | None => Exit::Error,
+    };
     let is_restore = matches!(
         operation.kind,
         OperationKind::Restore | OperationKind::Undelete
@@ -262,7 +268,7 @@ async fn failure(context: &Context, operation: &Operation) -> Failure {
     {
         failure.message.push(&log);
     }
-    if operation.kind != OperationKind::Move {
+    if operation.kind != OperationKind::Move && operation.error_kind.is_none() {
         failure.exit = Exit::from(cause.kind);
     }
     let service = &cause.service;

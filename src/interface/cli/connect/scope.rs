@@ -22,6 +22,7 @@ pub(crate) struct Scope(Option<Arc<Selected>>);
 struct Selected {
     name: String,
     shared_networks: Vec<String>,
+    copy_sources: Vec<String>,
     /// The names of all namespaces that the caller may see.
     namespaces: BTreeSet<String>,
 }
@@ -62,8 +63,15 @@ impl Scope {
         Ok(Self(Some(Arc::new(Selected {
             name: spec.name.clone(),
             shared_networks,
+            copy_sources: spec.copy_sources.clone(),
             namespaces,
         }))))
+    }
+
+    /// Returns whether an admin lets the namespace copy the data of a stack, which it may not see.
+    pub(crate) fn may_copy(&self, stack: &str) -> bool {
+        let mut sources = self.0.iter().flat_map(|it| &it.copy_sources);
+        sources.any(|it| it == stack)
     }
 
     pub(crate) fn name(&self) -> Option<&str> {

@@ -237,6 +237,7 @@ impl Attempt<'_> {
             stop: false,
             force: false,
             keep_as: None,
+            stack: None,
         };
         let mut stream = NodeStream::open(self.control, node, &request).await?;
         let ArchiveMessage::Ready { .. } = stream.receive().await? else {

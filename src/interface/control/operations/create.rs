@@ -7,7 +7,7 @@ use swarmr_spec::Nanos;
 use swarmr_state::Feature;
 use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::objects::volume::{
-    GroupFailover, OperationPhase, VolumeAction, VolumeRestore, Work,
+    GroupFailover, OperationPhase, VolumeAction, VolumeRestore, Work, WorkErrorKind,
 };
 
 use super::migrations::restore_of;
@@ -48,7 +48,14 @@ pub async fn restored(api: &RequestContext, id: u64) -> Result<VolumeRestored, R
     let operation = wait_for_phase(api, id, OperationPhase::Starting).await?;
     let described = describe(api, &api.local_state(), &operation);
     if !described.error.is_empty() && operation.failure.is_none() {
-        return Err(RequestError::Failed(described.error));
+        let message = described.error;
+        return Err(match operation.error_kind {
+            Some(WorkErrorKind::Invalid) => RequestError::Invalid(message),
+            Some(WorkErrorKind::NotFound) => RequestError::NotFound(message),
+            Some(WorkErrorKind::Conflict) => RequestError::Conflict(message),
+            Some(WorkErrorKind::Unreachable) => RequestError::NodeUnreachable(message),
+            None => RequestError::Failed(message),
+        });
     }
     let volume = described.volumes.into_iter().next();
     let volume = volume.ok_or_else(|| not_found(id))?;

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use swarmr_state::State;
-use swarmr_state::objects::volume::OperationPhase;
+use swarmr_state::objects::volume::{OperationPhase, OperationStep, WorkErrorKind};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::restore;
 use super::worker::Worker;
+use crate::backups::BackupErrorKind;
 use crate::daemon::is_leader;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, RequestError, WriteError};
 
 /// Interval of passes while work is due, because the leadership cannot be watched.
 const PASS_INTERVAL: Duration = Duration::from_millis(200);
@@ -63,7 +64,33 @@ async fn work(worker: Worker) {
         return;
     }
     let result = Box::pin(restore::run(&worker, None)).await;
-    if let Err(error) = worker.finish(result).await {
+    let finished = if let Err(error) = &result
+        && let Some(kind) = kind_of(error)
+    {
+        let error = error.to_string();
+        result.and(worker.advance(OperationStep::Fail { error, kind }).await)
+    } else {
+        worker.finish(result).await
+    };
+    if let Err(error) = finished {
         tracing::warn!(operation = worker.id, %error, "a restore failed");
+    }
+}
+
+const fn kind_of(error: &RequestError) -> Option<WorkErrorKind> {
+    match error {
+        RequestError::Invalid(_) => Some(WorkErrorKind::Invalid),
+        RequestError::NotFound(_) => Some(WorkErrorKind::NotFound),
+        RequestError::Conflict(_) | RequestError::Write(WriteError::Rejected(_)) => {
+            Some(WorkErrorKind::Conflict)
+        }
+        RequestError::NodeUnreachable(_) => Some(WorkErrorKind::Unreachable),
+        RequestError::Backup { kind, .. } => match kind {
+            BackupErrorKind::Invalid => Some(WorkErrorKind::Invalid),
+            BackupErrorKind::NotFound => Some(WorkErrorKind::NotFound),
+            BackupErrorKind::Unavailable => Some(WorkErrorKind::Unreachable),
+            BackupErrorKind::Failed => None,
+        },
+        _ => None,
     }
 }

@@ -206,6 +206,7 @@ async fn check_restore(
             stop: stop || is_stopping(state, name),
             force: restore.force,
             keep_as: None,
+            stack: None,
         };
         let (stream, _) =
             NodeStream::open(api, name, volume.node, &request, Duration::ZERO).await?;

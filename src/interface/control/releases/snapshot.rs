@@ -140,7 +140,7 @@ impl<'a> ReleaseSnapshot<'a> {
     pub async fn take(&self) -> Result<String, RequestError> {
         let volumes = self.data.volumes.clone();
         let cause = SnapshotCause::BeforeRelease;
-        let taking = snapshots::take(&*self.api.control, &self.stack, volumes, cause);
+        let taking = snapshots::take(&*self.api.control, &self.stack, volumes, cause, None);
         let reason = match timeout(SNAPSHOT_DEADLINE, Box::pin(taking)).await {
             Ok(Ok(snapshot)) => return Ok(snapshot.id),
             Ok(Err(error)) => self.api.conceal(&error.to_string()),

@@ -8,6 +8,7 @@ use swarmr_api_types::stack_restore::{RestorePlan, RestoredVolume};
 use swarmr_spec::ServiceId;
 use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::files::payload_digest;
+use swarmr_state::objects::stack_snapshot::SnapshotCause;
 use swarmr_state::objects::volume::{OperationRelease, Restore, RestoreSource, Work};
 use swarmr_state::{Op, Rejected, State};
 
@@ -65,6 +66,15 @@ pub async fn plan(
         };
         draft.plan_volumes()?;
         let rerun = draft.plan_jobs();
+        let may_be_unprepared = options.restore.as_ref().is_some_and(|it| it.unprepared);
+        if source.snapshot.is_none() && draft.restore.first.is_empty() && !may_be_unprepared {
+            return Err(RequestError::Conflict(format!(
+                "no job prepares the copy, so the servers would start with the passwords and the personal \
+                 data of stack {}. Add a job with `x-swarmr: {{on_copy: true}}`. If the data needs none, set \
+                 `x-swarmr: {{on_copy: none}}` at the top level of the Compose file",
+                source.stack
+            )));
+        }
         draft.note_outage();
         let (preview, restore) = draft.finish();
         let request = OperationRequest {
@@ -135,7 +145,7 @@ impl PlannedRestore {
                 _ => None,
             });
             let volumes: BTreeMap<_, _> = volumes.collect();
-            let taken = take(api, &source.stack, volumes).await?;
+            let taken = take(api, &source.stack, volumes, SnapshotCause::Copied).await?;
             for volume in &mut restore.volumes {
                 if let RestoreSource::Snapshot { id, time, .. } = &mut volume.source {
                     id.clone_from(&taken.id);
@@ -271,10 +281,8 @@ impl Draft<'_> {
             "stack {other} pauses briefly for a snapshot, and is not changed"
         ));
         if self.restore.first.is_empty() {
-            self.preview.warnings.push(format!(
-                "no job has x-swarmr.on_copy, so the servers get the passwords and the personal data of \
-                 stack {other} as they are"
-            ));
+            let note = format!("the servers get the data of stack {other} as it is");
+            self.preview.notes.push(note);
         } else {
             let names = self.names(&self.restore.first);
             self.preview.notes.push(format!(

@@ -121,7 +121,7 @@ pub async fn list_stored(
 /// Takes a snapshot that the nodes keep.
 pub async fn take_snapshot(api: &RequestContext, stack: &str) -> Result<Snapshot, RequestError> {
     let volumes = readable_volumes(api, stack).await?;
-    let taken = take(api, stack, volumes).await?;
+    let taken = take(api, stack, volumes, SnapshotCause::Requested).await?;
     Ok(describe_kept(&api.control.local_state(), &taken))
 }
 
@@ -129,8 +129,10 @@ pub(super) async fn take(
     api: &RequestContext,
     stack: &str,
     volumes: BTreeMap<String, NodeId>,
+    cause: SnapshotCause,
 ) -> Result<StackSnapshot, RequestError> {
-    let taking = snapshots::take(&*api.control, stack, volumes, SnapshotCause::Requested);
+    let origin = (api.here()).map(|here| api.new_write(None).origin(&api.caller, here));
+    let taking = snapshots::take(&*api.control, stack, volumes, cause, origin);
     Box::pin(taking).await.map_err(|error| {
         let reason = api.conceal(&error.to_string());
         RequestError::Conflict(format!("cannot take a snapshot of stack {stack}: {reason}"))
@@ -145,6 +147,28 @@ async fn readable_volumes(
     let state = api.read_unrestricted().await?;
     api.authorize_stack(stack, &state)?;
     check_level(&state)?;
+    let volumes = covered_volumes(&state, stack)?;
+    api.check_policy(|policy| volumes.keys().try_for_each(|it| policy.change_volume(it)))
+        .await?;
+    Ok(volumes)
+}
+
+/// Like [`readable_volumes`], but an admin's grant to the namespace of `target` is enough.
+async fn copied_volumes(
+    api: &RequestContext,
+    state: &State,
+    source: &str,
+    target: &str,
+) -> Result<BTreeMap<String, NodeId>, RequestError> {
+    let prefix = format!("{target}_");
+    let namespace = state.namespace(state.namespace_of(&prefix));
+    if namespace.is_some_and(|it| it.spec.copy_sources.iter().any(|it| it == source)) {
+        return covered_volumes(state, source);
+    }
+    readable_volumes(api, source).await
+}
+
+fn covered_volumes(state: &State, stack: &str) -> Result<BTreeMap<String, NodeId>, RequestError> {
     if state.stack_services(stack).next().is_none() {
         return Err(no_stack(stack));
     }
@@ -154,8 +178,6 @@ async fn readable_volumes(
             "stack {stack} has no volume that a snapshot can cover"
         )));
     }
-    api.check_policy(|policy| volumes.keys().try_for_each(|it| policy.change_volume(it)))
-        .await?;
     Ok(volumes)
 }
 
@@ -178,7 +200,7 @@ pub async fn choose(
             stack: other.to_owned(),
             snapshot: None,
             parts: parts_on_nodes(
-                &readable_volumes(api, other).await?,
+                &copied_volumes(api, &state, other, stack).await?,
                 "",
                 Timestamp::default(),
             ),

@@ -83,12 +83,12 @@ impl<'a> Targets<'a> {
                 continue;
             };
             let mut users = self.state.volume_users(name).into_iter();
-            if source.stack != self.stack
-                && users.any(|(service, _)| service.spec.stack() == Some(source.stack.as_str()))
-            {
+            let outsider = users.find(|(it, _)| it.spec.original_stack() != Some(self.stack));
+            if let Some((service, _)) = outsider.filter(|_| source.stack != self.stack) {
                 let problem = format!(
-                    "stack {} mounts it too, and would lose its data. Give each stack a volume of its own",
-                    source.stack
+                    "service {} is not of this stack, and would lose its data. Give each stack a volume of \
+                     its own",
+                    service.name()
                 );
                 return Err(refused(name, problem));
             }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::objects::stack_snapshot::{SnapshotCause, StackSnapshot};
-use swarmr_state::{Op, Reply, State};
+use swarmr_state::{Op, Origin, Reply, State};
 use tokio::time::timeout;
 
 pub use self::capture::{CaptureRequest, Captured, capture};
@@ -51,12 +51,13 @@ pub fn fresh_id(control: &dyn Control) -> String {
 }
 
 /// Takes a snapshot of a stack's `volumes` that their nodes keep, and records it. The caller must have
-/// authorized that. `volumes` are usually [`State::stack_volumes`].
+/// authorized that. `volumes` are usually [`State::stack_volumes`]. With an `origin`, it is audited.
 pub async fn take(
     control: &dyn Control,
     stack: &str,
     volumes: BTreeMap<String, NodeId>,
     cause: SnapshotCause,
+    origin: Option<Origin>,
 ) -> Result<StackSnapshot, SnapshotError> {
     let state = control.local_state();
     let id = fresh_id(control);
@@ -74,7 +75,7 @@ pub async fn take(
         release: state.serving_release(stack, control.cluster_time(&state)),
         volumes,
     };
-    record(control, snapshot.clone()).await?;
+    record_from(control, snapshot.clone(), origin).await?;
     if cause != SnapshotCause::BeforeRelease {
         let mut states = control.watch_state();
         let listed = states.wait_for(|it| it.missing_snapshot_volumes(&snapshot).is_empty());
@@ -86,8 +87,16 @@ pub async fn take(
 
 /// Records a snapshot whose parts the nodes have. Repeating it has no effect.
 pub async fn record(control: &dyn Control, snapshot: StackSnapshot) -> Result<(), SnapshotError> {
+    record_from(control, snapshot, None).await
+}
+
+async fn record_from(
+    control: &dyn Control,
+    snapshot: StackSnapshot,
+    origin: Option<Origin>,
+) -> Result<(), SnapshotError> {
     let op = Op::ChangeProtection(Box::new(ProtectionChange::RecordSnapshot(snapshot)));
-    let reason = match timeout(PROPOSAL_DEADLINE, control.propose(op, None)).await {
+    let reason = match timeout(PROPOSAL_DEADLINE, control.propose(op, origin)).await {
         Ok(Ok(Reply::Rejected(rejected))) => rejected.to_string(),
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(error)) => error.to_string(),

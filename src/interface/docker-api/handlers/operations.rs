@@ -79,6 +79,14 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
             node,
             force,
         } => operations::begin_move(api, &volume, node.as_deref(), force).await?,
+        OperationCreate::Drain { timeout, .. } if timeout.is_some_and(|it| it.0 < 0) => {
+            return Err(ApiError::bad_request(
+                "invalid operation: Timeout is negative",
+            ));
+        }
+        OperationCreate::Drain { nodes, timeout } => {
+            operations::begin_drain(api, &nodes, timeout).await?
+        }
         OperationCreate::Failover { volumes, force } => {
             operations::begin_failover(api, &volumes, force).await?
         }

@@ -98,6 +98,7 @@ fn snapshot(ctx: &ViewContext, snapshot: &StackSnapshot) -> Entry {
         SnapshotCause::BeforeRelease => "before a release",
         SnapshotCause::Replaced => "replaced by a restore",
         SnapshotCause::Requested => "requested",
+        SnapshotCause::Copied => "for a copy",
     };
     Entry {
         at: snapshot.taken_at,

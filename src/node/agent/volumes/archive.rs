@@ -16,6 +16,7 @@ use swarmr_protocol::volume::{
 };
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::drill::is_drill_object;
+use swarmr_spec::service::STACK_LABEL;
 use swarmr_state::objects::volume::CopyRecord;
 use swarmr_volume::Error;
 use swarmr_volume::archive::Staged;
@@ -39,6 +40,8 @@ struct RestoreRequest {
     force: bool,
     /// The snapshot of which the replaced content becomes a part.
     keep_as: Option<String>,
+    /// The stack whose label the volume gets if it is new.
+    stack: Option<String>,
 }
 
 /// Where a restore copies the content from.
@@ -138,12 +141,14 @@ impl Volumes {
                     stop,
                     force,
                     keep_as,
+                    stack,
                 } => {
                     let request = RestoreRequest {
                         volume,
                         stop,
                         force,
                         keep_as,
+                        stack,
                     };
                     self.restore(&request, &Source::Upload, &manager).await
                 }
@@ -154,12 +159,14 @@ impl Volumes {
                     stop,
                     force,
                     keep_as,
+                    stack,
                 } => {
                     let request = RestoreRequest {
                         volume,
                         stop,
                         force,
                         keep_as,
+                        stack,
                     };
                     let source = Source::Backup(BackupSource { repository, id });
                     self.restore(&request, &source, &manager).await
@@ -171,12 +178,14 @@ impl Volumes {
                     stop,
                     force,
                     keep_as,
+                    stack,
                 } => {
                     let request = RestoreRequest {
                         volume,
                         stop,
                         force,
                         keep_as,
+                        stack,
                     };
                     let source = Source::Snapshot(PartName {
                         snapshot,
@@ -196,6 +205,7 @@ impl Volumes {
                         stop,
                         force,
                         keep_as,
+                        stack: None,
                     };
                     self.restore_deleted(&request, id, &manager).await
                 }
@@ -538,10 +548,11 @@ impl Volumes {
         let name = request.volume.as_str();
         let _listing_guard = self.listing.lock().await;
         let is_new = self.replaceable(name, request.force).await?.is_none();
-        let volume = self
-            .runtime
-            .create_volume(&EngineVolume::local(name))
-            .await?;
+        let mut desired = EngineVolume::local(name);
+        if let Some(stack) = &request.stack {
+            desired.labels.insert(STACK_LABEL.to_owned(), stack.clone());
+        }
+        let volume = self.runtime.create_volume(&desired).await?;
         let replaced = self
             .replace_content(&volume, staged, request.keep_as.as_deref())
             .await;

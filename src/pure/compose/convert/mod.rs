@@ -78,6 +78,8 @@ pub struct Stack {
     pub pull_policies: BTreeMap<String, StackPullPolicy>,
     /// What its release keeps of the variables and env files. [`crate::convert`] leaves it unset.
     pub inputs: Option<ReleaseInputs>,
+    /// Whether the files declare that a copy of data needs no job to prepare it.
+    pub copies_unprepared: bool,
 }
 
 impl Stack {
@@ -297,6 +299,7 @@ pub(crate) fn convert(
     }
     let mut selector_services = Vec::new();
     let mut network_policies = Vec::new();
+    let mut copies_unprepared = false;
     // Only read if present, so that the key is not listed among the expected ones of a Compose file.
     if top.peek("x-swarmr").is_some()
         && let Some(mut own) = top.inner("x-swarmr")
@@ -307,6 +310,7 @@ pub(crate) fn convert(
         for (name, fields) in own.named("network_policies") {
             network_policies.push(objects::network_policy(&scope, &name, fields));
         }
+        copies_unprepared = own.word("on_copy", &[("none", ())]).is_some();
         own.end();
     }
     top.end();
@@ -314,6 +318,7 @@ pub(crate) fn convert(
     let networks = used.iter().map(|name| networks::used(&scope, name));
     Stack {
         inputs: None,
+        copies_unprepared,
         name: stack.to_owned(),
         networks: networks.collect(),
         secrets: scope.secrets.values().cloned().collect(),

@@ -69,12 +69,12 @@ impl<'a> Planner<'a> {
         } = *self;
         match (operation.phase, &operation.spec.work) {
             (OperationPhase::Starting, _) => self.start().or_else(|| self.verdict()),
-            (_, Work::Move { volumes, .. }) => self.follow_move(volumes.first()?),
-            (_, Work::Failover { .. }) => self.follow_failover(),
             (OperationPhase::Waiting, _) => {
                 let ahead = state.operation_ahead(operation, self.now);
                 ahead.is_none().then_some(OperationStep::Begin)
             }
+            (_, Work::Move { volumes, .. }) => self.follow_move(volumes.first()?),
+            (_, Work::Failover { .. }) => self.follow_failover(),
             (OperationPhase::Preparing, _) => {
                 let may_stop = operation.is_prepared && state.job_ahead(operation).is_none();
                 may_stop.then(|| self.first_stop())

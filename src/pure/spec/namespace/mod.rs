@@ -58,6 +58,10 @@ pub struct NamespaceSpec {
     /// Names of other namespaces' networks to which the namespace's clients may attach services.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub shared_networks: Vec<String>,
+    /// Full names of other namespaces' stacks whose data the namespace's operators may copy into its
+    /// stacks. From format level 6.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub copy_sources: Vec<String>,
     /// Take over the existing objects whose names have the namespace's prefix, with their backups
     /// and deleted volumes. Updates keep the value that the namespace was created with.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]

@@ -9,6 +9,7 @@ use crate::namespace::{MAX_NAME_LENGTH, NAME_LABEL, NamespaceSpec, QuotaResource
 use crate::network::is_nodes_own;
 
 const MAX_WEIGHT: u32 = 1_000_000;
+const MAX_COPY_SOURCES: usize = 100;
 pub(super) const MAX_SHARED_NETWORKS: usize = 100;
 
 /// Returns all validation errors of a namespace.
@@ -66,6 +67,17 @@ pub fn validate_namespace(spec: &NamespaceSpec) -> Vec<Problem> {
             allowed,
             "remove it",
         );
+    }
+    findings.at_most("CopySources", spec.copy_sources.len(), MAX_COPY_SOURCES);
+    for (index, name) in spec.copy_sources.iter().enumerate() {
+        if !(1..=MAX_LABEL_LENGTH).contains(&name.len()) || !name.chars().all(is_name_char) {
+            findings.add(
+                format!("CopySources[{index}]"),
+                quoted(name),
+                "expected the name of a stack",
+                "remove it",
+            );
+        }
     }
     findings.problems
 }

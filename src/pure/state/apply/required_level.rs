@@ -177,6 +177,9 @@ impl Op {
             }
             Self::AdvanceRelease(step) => step.needs(),
             Self::ChangeRelease(change) if change.is_maintenance() => Feature::Maintenance.level(),
+            Self::WriteNamespace { spec, .. } if !spec.copy_sources.is_empty() => {
+                Feature::StackSnapshots.level()
+            }
             Self::ChangeOperation(_) => Feature::VolumeOperations.level(),
             Self::ChangeProtection(change) if change.is_stack_backup() => {
                 Feature::StackBackups.level()

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use swarmr_spec::Timestamp;
 
 use crate::State;
-use crate::objects::stack_snapshot::{KEPT_SNAPSHOTS, KeptSnapshots, SnapshotCause, StackSnapshot};
+use crate::objects::stack_snapshot::{
+    KEPT_COPIES, KEPT_SNAPSHOTS, KeptSnapshots, SnapshotCause, StackSnapshot,
+};
 
 impl State {
     /// Repeating it has no effect.
@@ -15,17 +17,22 @@ impl State {
             return;
         }
         let mut snapshots = self.stack_snapshots(&stack).to_vec();
+        // Who may only copy a stack must not displace its other snapshots.
+        let is_copy = snapshot.cause == SnapshotCause::Copied;
+        let competes = |other: &StackSnapshot| (other.cause == SnapshotCause::Copied) == is_copy;
+        let limit = if is_copy { KEPT_COPIES } else { KEPT_SNAPSHOTS };
         snapshots.push(snapshot);
         let in_use = self.snapshots_in_use();
-        // Copies for other environments must not displace the way back from the last release.
+        // Newer snapshots must not displace the way back from the last release.
         let before_release =
             (snapshots.iter()).rfind(|it| it.cause == SnapshotCause::BeforeRelease);
         let before_release = before_release.map(|it| it.id.clone());
         let is_spare = |snapshot: &StackSnapshot| {
-            before_release.as_ref() != Some(&snapshot.id)
+            competes(snapshot)
+                && before_release.as_ref() != Some(&snapshot.id)
                 && in_use.iter().all(|(id, _)| *id != snapshot.id)
         };
-        while snapshots.len() > KEPT_SNAPSHOTS
+        while snapshots.iter().filter(|it| competes(it)).count() > limit
             && let Some(oldest) = snapshots[..snapshots.len() - 1].iter().position(is_spare)
         {
             snapshots.remove(oldest);

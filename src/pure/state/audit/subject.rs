@@ -13,6 +13,7 @@ use crate::command::{
 use crate::objects::protection::ProtectionChange;
 use crate::objects::release::{ReleaseChange, ReleaseOrigin};
 use crate::objects::rotation::RootChange;
+use crate::objects::stack_snapshot::SnapshotCause;
 use crate::objects::volume::{OperationChange, RestoreSource, VolumeAction, Work};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,9 +104,14 @@ impl Subject {
         Self::new(action, &"", change.stack())
     }
 
-    fn of_operation(change: &OperationChange) -> Self {
+    fn of_operation(change: &OperationChange, state: &State) -> Self {
         match change {
             OperationChange::Request { spec, .. } => {
+                if let Some(drain) = &spec.drain {
+                    let nodes = drain.nodes.iter().filter_map(|id| state.node(*id));
+                    let names = Vec::from_iter(nodes.map(|it| it.description.hostname.as_str()));
+                    return Self::new("node drain", &"", names.join(", "));
+                }
                 let action = match &spec.work {
                     Work::Archive { .. } => "volume backup",
                     Work::Restore(restore) if restore.stops_stacks => {
@@ -144,6 +150,14 @@ impl Subject {
             ProtectionChange::RequestClusterBackup { destination, .. } => {
                 return Self::new("backup run", destination, "");
             }
+            ProtectionChange::RecordSnapshot(snapshot) => {
+                let action = match snapshot.cause {
+                    SnapshotCause::Requested => "stack snapshot create",
+                    SnapshotCause::Copied => "stack snapshot copy",
+                    SnapshotCause::BeforeRelease | SnapshotCause::Replaced => "manage",
+                };
+                return Self::new(action, &snapshot.id, snapshot.stack.as_str());
+            }
             ProtectionChange::RepositoryPrepared { .. }
             | ProtectionChange::ReportClusterBackup { .. }
             | ProtectionChange::ReportImages { .. }
@@ -151,7 +165,6 @@ impl Subject {
             | ProtectionChange::BackupRestored { .. }
             | ProtectionChange::Report { .. }
             | ProtectionChange::ContentReplaced { .. }
-            | ProtectionChange::RecordSnapshot(_)
             | ProtectionChange::Plan(_) => return Self::new("manage", &"", ""),
         };
         Self::new(action, &"", name.as_str())
@@ -323,7 +336,7 @@ impl State {
             }
 
             Op::ChangeProtection(change) => Subject::of_protection(change),
-            Op::ChangeOperation(change) => Subject::of_operation(change),
+            Op::ChangeOperation(change) => Subject::of_operation(change, self),
             Op::AdvanceRelease(step) => Subject::of_release_step(step),
             Op::ChangeRelease(change) => Subject::of_release(change),
             Op::NoteBuild { node, image, stage } => Subject::new(stage.action(), node, &**image),

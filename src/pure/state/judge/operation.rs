@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use swarmr_spec::extension::dependency::Dependency;
 use swarmr_spec::kubernetes::WorkloadKind;
+use swarmr_spec::mount_options::MountOption;
+use swarmr_spec::service::STACK_LABEL;
+use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use super::convergence::{Convergence, Phase, blocking_service, held_service};
@@ -26,6 +29,7 @@ impl State {
             work,
             manager: None,
             timeout: None,
+            drain: None,
         }
     }
 
@@ -34,6 +38,25 @@ impl State {
         let services = self.stack_services(stack);
         let slots = services.flat_map(|it| self.slot_volumes(it.id, &it.spec));
         slots.flatten().map(|used| used.name).collect()
+    }
+
+    /// Returns the stack whose label a task would give a volume that it creates. The release of a restore
+    /// counts already.
+    pub fn declaring_stack(&self, volume: &str) -> Option<String> {
+        let releases = self
+            .active_operations()
+            .filter_map(|it| it.release.as_ref());
+        let pending = releases.flat_map(|it| it.commit.written_services());
+        let users = self.volume_users(volume).into_iter();
+        let present = users.map(|(service, _)| &*service.spec);
+        let mut specs = pending.map(|(_, spec)| spec).chain(present);
+        specs.find_map(|spec| {
+            let mut mounts = spec.named_volumes();
+            let mount = mounts.find(|it| NamePattern::of(it, spec).matches(volume))?;
+            mount
+                .option_map(MountOption::VolumeLabels)
+                .remove(STACK_LABEL)
+        })
     }
 
     /// Returns what runs now, and must therefore run after the work.
@@ -229,7 +252,17 @@ impl State {
     pub fn operation_ahead(&self, operation: &VolumeOperation, now: Timestamp) -> Option<String> {
         let stacks = &operation.spec.stacks;
         let earlier = self.active_operations().find(|it| {
-            it.id < operation.id && it.blocks_releases() && !it.spec.stacks.is_disjoint(stacks)
+            let has_volume = operation.spec.drain.is_some()
+                && it.id != operation.id
+                && !it
+                    .spec
+                    .work
+                    .volumes()
+                    .is_disjoint(&operation.spec.work.volumes());
+            has_volume
+                || (it.id < operation.id
+                    && it.blocks_releases()
+                    && !it.spec.stacks.is_disjoint(stacks))
         });
         if let Some(earlier) = earlier {
             let noun = earlier.spec.work.noun();

@@ -15,6 +15,8 @@ use crate::State;
 
 /// How many snapshots a stack keeps.
 pub const KEPT_SNAPSHOTS: usize = 5;
+/// How many it keeps in addition of those that copies have taken.
+pub const KEPT_COPIES: usize = 2;
 
 /// A snapshot that the volumes' nodes keep. From format level 6.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +41,8 @@ pub enum SnapshotCause {
     /// It is what a restore has replaced.
     Replaced,
     Requested,
+    /// Another stack gets its data.
+    Copied,
 }
 
 /// The snapshots of one stack.

@@ -274,6 +274,27 @@ fn requested_snapshots_do_not_displace_the_one_before_the_last_release() {
 }
 
 #[test]
+fn copies_displace_only_the_snapshots_of_copies() {
+    let mut log = Log::released();
+    log.apply(record_snapshot(0, Some(1)));
+    let first = log.state.stack_snapshots(STACK)[0].clone();
+    let causes = [[SnapshotCause::Requested; 4], [SnapshotCause::Copied; 4]];
+    for (id, cause) in (1..=8).zip(causes.concat()) {
+        let change = ProtectionChange::RecordSnapshot(StackSnapshot {
+            id: id.to_string(),
+            cause,
+            ..first.clone()
+        });
+        log.apply(Op::ChangeProtection(Box::new(change)));
+    }
+    let kept = log.state.stack_snapshots(STACK).iter();
+    assert_eq!(
+        Vec::from_iter(kept.map(|it| it.id.as_str())),
+        ["0", "1", "2", "3", "4", "7", "8"]
+    );
+}
+
+#[test]
 fn the_snapshots_of_a_removed_stack_lose_their_release_and_begin_to_expire() {
     let mut log = Log::released();
     log.apply(record_snapshot(0, Some(1)));

@@ -68,11 +68,16 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
         return dry_run(context, args).await;
     }
     let mut failures = Vec::new();
+    let has_operation = args.move_volumes && context.client.has_operations().await?;
     let mut drained = Vec::new();
-    for node in &args.nodes {
-        match start(context, node, args).await {
-            Ok(()) => drained.push(node),
-            Err(failure) => failures.push(failure),
+    if has_operation && move_and_drain(context, args).await? {
+        drained.extend(&args.nodes);
+    } else {
+        for node in &args.nodes {
+            match start(context, node, args, args.move_volumes && !has_operation).await {
+                Ok(()) => drained.push(node),
+                Err(failure) => failures.push(failure),
+            }
         }
     }
     for node in drained {
@@ -102,10 +107,23 @@ async fn dry_run(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
     context.print(&SafeText::lines_of(format_drain_plan(&plan).lines()))
 }
 
-async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Failure> {
+async fn move_and_drain(context: &Context, args: &DrainArgs) -> Result<bool, Failure> {
+    let mut nodes = Vec::new();
+    for node in &args.nodes {
+        nodes.push(context.node_name(node).await?);
+    }
+    volume::move_and_drain(context, &nodes, args.drain_timeout(), args.quiet).await
+}
+
+async fn start(
+    context: &Context,
+    node: &str,
+    args: &DrainArgs,
+    moves: bool,
+) -> Result<(), Failure> {
     let name = context.node_name(node).await?;
     // Move volumes before the drain starts, so that tasks can restart on this node if a move fails.
-    if args.move_volumes {
+    if moves {
         volume::move_all_from(context, &name, args.quiet).await?;
     }
     // List the bound tasks first, because a forced drain stops them at once.

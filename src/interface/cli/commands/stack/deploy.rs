@@ -165,6 +165,7 @@ pub(super) async fn release(
         timeout: timeout.filter(|_| args.rollback),
         restore: args.copy.as_ref().map(|copy| RestoreOptions {
             source_stack: copy.source_stack.clone(),
+            unprepared: stack.copies_unprepared,
             ..RestoreOptions::default()
         }),
         imports_from: takeover.map(Takeover::node_id),

@@ -22,7 +22,7 @@ use crate::output::failure::Failure;
 use crate::output::go_types;
 
 pub(super) use archive::interrupted;
-pub(crate) use moving::move_all_from;
+pub(crate) use moving::{move_all_from, move_and_drain};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {

@@ -2,9 +2,10 @@
 
 use clap::Args;
 use swarmr_api_types::operation::OperationCreate;
-use swarmr_api_types::volume::CopyStatus;
+use swarmr_api_types::volume::{CopyStatus, Volume};
 use swarmr_client::api;
 use swarmr_spec::shell::quote;
+use swarmr_spec::{Nanos, NodeId};
 
 use super::{bound_to, level5, post};
 use crate::commands::operation;
@@ -53,8 +54,60 @@ pub(super) async fn run(context: &Context, args: &MoveArgs) -> Result<(), Failur
     context.print(&format!("{name}\n"))
 }
 
-/// Moves the volumes that are bound to a node one after another, so that their tasks are not all
-/// down at once.
+/// Has the cluster move the volumes off the nodes and then drain them, and waits until the volumes have
+/// moved. Returns false if there is none to move, and the nodes are not drained.
+pub(crate) async fn move_and_drain(
+    context: &Context,
+    nodes: &[String],
+    timeout: Option<Nanos>,
+    quiet: bool,
+) -> Result<bool, Failure> {
+    let mut bound = Vec::new();
+    for node in nodes {
+        let id = context.call(api::nodes::inspect(node)).await?.id;
+        let volumes = bound_to(context, node).await?.into_iter();
+        bound.extend(volumes.map(|(name, _)| (name, node, id)));
+    }
+    let create = OperationCreate::Drain {
+        nodes: nodes.to_vec(),
+        timeout,
+    };
+    let begun = context.client.create_operation(&create).await?;
+    if let Some(begun) = &begun {
+        operation::follow(context, begun.id, &WaitFlags::new(false, quiet, None)).await?;
+    }
+    for (name, node, id) in bound {
+        let volume = context.call(api::volumes::inspect(&name)).await?;
+        if has_bound_copy(&volume, id) {
+            warn_of_separate_copy(context, &name);
+        } else if let Some(to) = volume.node_id.filter(|it| *it != id && !quiet) {
+            let to = context.call(api::nodes::inspect(&to.to_string())).await?;
+            report_move(context, &name, node, to.name());
+        }
+    }
+    Ok(begun.is_some())
+}
+
+fn has_bound_copy(volume: &Volume, node: NodeId) -> bool {
+    let mut copies = volume.copies.iter();
+    copies.any(|it| it.node_id == node && it.status == CopyStatus::Bound)
+}
+
+fn warn_of_separate_copy(context: &Context, name: &str) {
+    context.say(&format!(
+        "warning: volume {name} stays on this node: one service uses a separate copy of it here. \
+         Transfer that copy with \"swarmr volume backup\" and \"swarmr volume restore\""
+    ));
+}
+
+fn report_move(context: &Context, name: &str, from: &str, to: &str) {
+    context.say(&format!(
+        "{name}: moved to {to}. The old copy is kept; \"swarmr volume rm --node {} {name}\" deletes it.",
+        quote(from)
+    ));
+}
+
+/// For a cluster below format level 6: moves the volumes that are bound to a node one after another.
 pub(crate) async fn move_all_from(
     context: &Context,
     node: &str,
@@ -73,15 +126,8 @@ pub(crate) async fn move_all_from(
                 &WaitFlags::new(false, quiet, None),
             )
             .await?;
-        } else if volume
-            .copies
-            .iter()
-            .any(|it| it.node_id == id && it.status == CopyStatus::Bound)
-        {
-            context.say(&format!(
-                "warning: volume {name} stays on this node: one service uses a separate copy of it here. \
-                 Transfer that copy with \"swarmr volume backup\" and \"swarmr volume restore\""
-            ));
+        } else if has_bound_copy(&volume, id) {
+            warn_of_separate_copy(context, &name);
         }
     }
     Ok(())
@@ -116,12 +162,7 @@ async fn move_volume(
     };
     operation::follow(context, begun.id, flags).await?;
     for volume in begun.volumes.iter().filter(|_| !quiet) {
-        let name = &volume.name;
-        context.say(&format!(
-            "{name}: moved to {}. The old copy is kept; \"swarmr volume rm --node {} {name}\" deletes it.",
-            volume.node,
-            quote(&volume.from)
-        ));
+        report_move(context, &volume.name, &volume.from, &volume.node);
     }
     Ok(())
 }

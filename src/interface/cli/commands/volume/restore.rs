@@ -73,7 +73,10 @@ pub(crate) struct RestoreArgs {
 pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
     let id = match &args.names[..] {
         [] => return restore_lost(context, args).await,
-        names if args.from.is_some() => restore_backups(context, names, args).await?,
+        names if args.from.is_some() => {
+            let id = begin_restore(context, names, args).await?;
+            wait_for_data(context, id).await?
+        }
         [name] => archive::restore(context, name, args).await?,
         _ => {
             return Err(Failure::usage(
@@ -136,9 +139,18 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
             "Use --from if it was backed up earlier. \"swarmr volume release\" gives up its data.",
         ));
     }
-    let mut restored = Vec::new();
+    // All are recorded before the first is watched, so that none depends on this process.
+    let mut begun = Vec::new();
     for names in lost_groups(restorable, context.client.has_operations().await?) {
-        match restore_backups(context, &names, args).await {
+        match begin_restore(context, &names, args).await {
+            Ok(id) => begun.push((id, names)),
+            Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+            Err(failure) => failures.push(failure.about(&names.join(", "))),
+        }
+    }
+    let mut restored = Vec::new();
+    for (id, names) in begun {
+        match wait_for_data(context, id).await {
             Ok(id) => restored.push(id),
             Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
             Err(failure) => failures.push(failure.about(&names.join(", "))),
@@ -166,8 +178,8 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
     Failure::join(failures)
 }
 
-/// Returns once the data is restored, with the operation that starts the services, if there is one.
-async fn restore_backups(
+/// Returns the operation. Below format level 6 there is none, and the data is restored by then.
+async fn begin_restore(
     context: &Context,
     names: &[String],
     args: &RestoreArgs,
@@ -198,7 +210,14 @@ async fn restore_backups(
         backup: request,
         timeout: args.wait_timeout,
     };
-    let id = operation::begin(context, &create).await?.id;
+    Ok(Some(operation::begin(context, &create).await?.id))
+}
+
+/// Returns once the data is restored, with the operation that starts the services, if there is one.
+async fn wait_for_data(context: &Context, id: Option<u64>) -> Result<Option<u64>, Failure> {
+    let Some(id) = id else {
+        return Ok(None);
+    };
     let report_all = |operation: &Operation| -> Result<(), Failure> {
         for it in &operation.volumes {
             let time = it.time.unwrap_or_default();

@@ -111,6 +111,7 @@ impl Staging<'_> {
         let state = self.api.control.local_state();
         let (stop, force) = (self.stop, self.force);
         let (volume, keep_as) = (restore.volume.clone(), self.keep_as.clone());
+        let stack = state.declaring_stack(&volume);
         Ok(Some(match &restore.source {
             RestoreSource::Backup {
                 destination,
@@ -128,6 +129,7 @@ impl Staging<'_> {
                     stop,
                     force,
                     keep_as,
+                    stack,
                 }
             }
             RestoreSource::Snapshot {
@@ -142,12 +144,14 @@ impl Staging<'_> {
                 stop,
                 force,
                 keep_as,
+                stack,
             },
             RestoreSource::Upload | RestoreSource::Snapshot { .. } => ArchiveMessage::Restore {
                 volume,
                 stop,
                 force,
                 keep_as,
+                stack,
             },
             RestoreSource::Deleted { id } if keeps_replaced(&state, restore.node) => {
                 ArchiveMessage::RestoreDeleted {

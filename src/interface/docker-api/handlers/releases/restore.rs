@@ -123,6 +123,7 @@ fn wanted<'a>(
 ) -> Result<Wanted<'a>, ApiError> {
     let copy = RestoreOptions {
         source_stack: restore.source_stack.clone(),
+        unprepared: restore.unprepared,
         ..RestoreOptions::default()
     };
     let problem = if request.stack.is_some() == restore.source_stack.is_empty() {

@@ -143,6 +143,7 @@ fn from_snapshot(volume: &str, keep_as: &str) -> ArchiveMessage {
         stop: false,
         force: true,
         keep_as: Some(keep_as.to_owned()),
+        stack: None,
     }
 }
 
@@ -280,6 +281,7 @@ async fn a_part_is_relayed_into_the_restore_of_another_node() {
         stop: false,
         force: false,
         keep_as: None,
+        stack: None,
     };
     let mut receiving = Conversation::begin(&target, request).await;
     sending.ready().await;

@@ -3,6 +3,7 @@
 
 mod advice;
 mod budgets;
+mod drain;
 mod failover;
 mod fallback;
 mod moves;

@@ -62,6 +62,9 @@ impl State {
                 "{ACTIVE_MAX} operations on volumes are in progress; try again when one has ended"
             )));
         }
+        if spec.drain.is_some() {
+            return self.request_drain(index, at, spec);
+        }
         let mut move_id = None;
         match &mut spec.work {
             Work::Move { volumes, from, to } => {
@@ -135,13 +138,14 @@ impl State {
             stacks: stacks.collect(),
             manager: None,
             timeout: None,
+            drain: None,
         };
         let operation = self.new_operation(index, at, spec, members);
         self.put_operation(index, operation);
     }
 
     /// Ends the operations that the new one takes the volumes from.
-    fn new_operation(
+    pub(super) fn new_operation(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -183,10 +187,14 @@ impl State {
             warnings: Vec::new(),
             error: None,
             failure: None,
+            error_kind: None,
         }
     }
 
-    fn sharing_volumes(&self, work: &Work) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+    pub(super) fn sharing_volumes(
+        &self,
+        work: &Work,
+    ) -> impl Iterator<Item = &Arc<VolumeOperation>> {
         let volumes = work.volumes();
         self.active_operations()
             .filter(move |it| !it.spec.work.volumes().is_disjoint(&volumes))
@@ -278,6 +286,9 @@ impl State {
                     operation.warnings.push(text);
                 }
             }
+            (Waiting, OperationStep::Begin) if stored.spec.drain.is_some() => {
+                self.begin_queued_move(index, at, &mut operation);
+            }
             (Waiting, OperationStep::Begin) => operation.phase = Preparing,
             (Preparing, OperationStep::Prepared) => operation.is_prepared = true,
             (Preparing | Stopping, OperationStep::Retry) => {
@@ -313,6 +324,10 @@ impl State {
             (Waiting | Preparing | Stopping | Working, OperationStep::Finish { error }) => {
                 self.finish_work(index, at, &mut operation, error);
             }
+            (Waiting | Preparing | Stopping | Working, OperationStep::Fail { error, kind }) => {
+                operation.error_kind = Some(kind).filter(|_| !stored.is_cancelled);
+                self.finish_work(index, at, &mut operation, Some(error));
+            }
             (Working, OperationStep::Abandon { error, uncertain }) => {
                 operation.replaced.extend(uncertain);
                 self.finish_work(index, at, &mut operation, Some(error));
@@ -328,6 +343,7 @@ impl State {
             }
             _ => return,
         }
+        self.continue_drain(index, at, &mut operation);
         if operation.phase != stored.phase {
             operation.since = at;
         }
@@ -365,7 +381,7 @@ impl State {
         operation.is_prepared = false;
     }
 
-    fn finish_work(
+    pub(super) fn finish_work(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -639,7 +655,7 @@ impl State {
         }
     }
 
-    fn put_operation(&mut self, index: u64, mut operation: VolumeOperation) {
+    pub(super) fn put_operation(&mut self, index: u64, mut operation: VolumeOperation) {
         let id = operation.id;
         let earlier = self.operations.remove(&id);
         if operation.spec.work.restore().is_some() && (earlier.is_none() || operation.has_ended()) {

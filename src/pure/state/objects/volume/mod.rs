@@ -22,9 +22,9 @@ use crate::State;
 
 pub use deleted::{DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity};
 pub use operation::{
-    GroupFailover, Member, MemberRole, MemberStage, Members, OperationChange, OperationPhase,
-    OperationRelease, OperationSpec, OperationStep, Restore, RestoreSource, VolumeOperation,
-    VolumeRestore, Work,
+    Drain, GroupFailover, Member, MemberRole, MemberStage, Members, OperationChange,
+    OperationPhase, OperationRelease, OperationSpec, OperationStep, QueuedMove, Restore,
+    RestoreSource, VolumeOperation, VolumeRestore, Work, WorkErrorKind,
 };
 pub use persistent::{ClaimSources, PersistentVolume, Storage, VolumeSource};
 pub use record::{AssignedVolume, CopyRecord, StoredRecord};

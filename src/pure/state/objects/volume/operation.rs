@@ -11,12 +11,14 @@
 //! - The members are recorded before the first one stops, and exactly those run afterwards.
 //! - An operation that has stopped anything passes through `Starting`, whether or not its work succeeded.
 //! - If a failed restore of several volumes has left any replaced, it ends with its members stopped.
+//! - A drain passes through the phases once for each of its moves.
 //! - Jobs are repeated only if the data was replaced.
 //! - A step that does not fit the phase is ignored, so every step may be repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
 
@@ -54,6 +56,20 @@ pub struct VolumeOperation {
     pub error: Option<String>,
     /// The service that did not come back.
     pub failure: Option<ReleaseFailure>,
+    /// The kind of `error`, if the work has failed in a way that programs can act on.
+    #[serde(default)]
+    pub error_kind: Option<WorkErrorKind>,
+}
+
+/// Why the work of an operation has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WorkErrorKind {
+    Invalid,
+    NotFound,
+    Conflict,
+    /// A node or a destination did not respond.
+    Unreachable,
 }
 
 /// What was requested.
@@ -69,6 +85,30 @@ pub struct OperationSpec {
     pub manager: Option<NodeId>,
     /// How long each member may take to start. A migration has no limit.
     pub timeout: Option<Nanos>,
+    /// Makes it a series of moves, of which `work` and `stacks` describe the present one.
+    #[serde(default)]
+    pub drain: Option<Drain>,
+}
+
+/// Moves the volumes off some nodes, one after the other, and then drains the nodes. The first failure
+/// ends it, and leaves their availability as it is, so that the tasks can run there again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drain {
+    pub nodes: BTreeSet<NodeId>,
+    /// The time that the remaining tasks get, from the end of the last move.
+    pub limit: Option<Nanos>,
+    /// The moves that have not begun.
+    pub queue: Vec<QueuedMove>,
+    /// The nodes that the present move may choose from.
+    pub targets: Vec<NodeId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuedMove {
+    pub volume: String,
+    pub stacks: BTreeSet<String>,
+    /// The nodes on which its tasks could run at the time of the request.
+    pub targets: Vec<NodeId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -275,6 +315,11 @@ pub enum OperationStep {
     Abandon {
         error: String,
         uncertain: BTreeSet<String>,
+    },
+    /// Like `Finish`, with an error of a known kind.
+    Fail {
+        error: String,
+        kind: WorkErrorKind,
     },
 }
 

@@ -83,6 +83,7 @@ async fn deploy_project(
     let mut environment = project.select_checked(context, &mut source).await?;
     let name = source.request.name.clone();
     if let Some(other) = &data_from {
+        // Only a project knows which stack is its production. The API names its target, so it cannot omit one.
         let Some(environment) = &environment else {
             let message = "--data-from never replaces the data of production";
             return Err(Failure::usage(message).next("Select another environment with -E."));
@@ -198,7 +199,7 @@ async fn stack_of(context: &Context, project: &str, environment: &str) -> Result
     for namespace in context.scope.name().into_iter().chain([DEFAULT]) {
         for name in &names {
             let stack = qualify_stack(namespace, name);
-            if !specs(context, &stack).await?.is_empty() {
+            if context.scope.may_copy(&stack) || !specs(context, &stack).await?.is_empty() {
                 return Ok(stack);
             }
         }
@@ -207,7 +208,7 @@ async fn stack_of(context: &Context, project: &str, environment: &str) -> Result
         "environment {environment} of project {project} is not deployed, or you cannot see it"
     );
     Err(Failure::new(Exit::NotFound, message).next(
-        "Nothing was changed. To copy its data, a client needs the operator role in its namespace.",
+        "Nothing was changed. An admin allows the copy with \"swarmr namespace update NAMESPACE --copy-source STACK\".",
     ))
 }
 
