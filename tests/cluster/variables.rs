@@ -206,3 +206,69 @@ fn extended_a_change_keeps_the_rest_and_lasts_until_the_next_deployment() -> Res
     assert_eq!(container(node, "shop_web")?["Env"], environment);
     Ok(())
 }
+
+/// Deploys `shop`, whose image is made of `TAG`. Its other variables do not make its spec grow.
+fn tagged(node: &LocalNode) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let quick = json!({"update_config": {"monitor": "100ms"}});
+    let file = json!({"name": "shop", "services": {
+        "web": {"image": "web:${TAG}", "environment": {"HAS": "${A:+a}${B:+b}${C:+c}"}, "deploy": quick},
+        "db": {"image": "db:1", "deploy": quick},
+    }});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    fs::write(folder.path().join(".env"), "TAG=1\n")?;
+    in_project(node, folder.path(), "deploy --resolve-image never")?.ok()?;
+    Ok(())
+}
+
+#[test]
+fn extended_a_changed_tag_replaces_only_its_own_image() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    tagged(node)?;
+    let db = container(node, "shop_db")?;
+    let mut request = json!({"Variables": {"Values": {"TAG": "2"}}});
+    let plan = node.api().post("/swarmr/v1/stacks/shop/plan", &request)?;
+    assert_eq!(plan["NewImages"], json!(["web:2"]));
+
+    let pinned = format!("web:2@sha256:{}", "0a".repeat(32));
+    request["Variables"]["Images"] = json!({"web:2": {"Reference": pinned}});
+    node.api().post("/swarmr/v1/stacks/shop/apply", &request)?;
+    outcome(node, "shop")?;
+    // The pin lasts for as long as the tag does.
+    for (assignment, image) in [("A=1", pinned.as_str()), ("TAG=3", "web:3")] {
+        set_in_shell(node, "shop", &[assignment])?.ok()?;
+        assert_eq!(container(node, "shop_web")?["Image"], image);
+    }
+    let failed = set_in_shell(node, "shop", &["TAG=broken"])?;
+    assert_eq!(failed.code, Some(8), "{failed}");
+    outcome(node, "shop")?;
+    assert_eq!(container(node, "shop_web")?["Image"], "web:3");
+    assert_eq!(container(node, "shop_db")?, db);
+    Ok(())
+}
+
+#[test]
+fn a_change_beyond_the_limits_is_refused_whole() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    tagged(node)?;
+    let large = ["A", "B", "C"].map(|name| format!("{name}={}", "x".repeat(100 << 10)));
+    set_in_shell(node, "shop", &[&large[0], &large[1]])?.ok()?;
+    let before = outcome(node, "shop")?;
+    assert!(before.contains("HAS=ab"), "{before}");
+    let many = Vec::from_iter((0..257).map(|it| format!("V{it}=1")));
+    for (arguments, reason) in [
+        (&large[2..], "put large values into secrets or configs"),
+        (&many[..], "at most 256 at once"),
+    ] {
+        let arguments = Vec::from_iter(arguments.iter().map(String::as_str));
+        let output = set_in_shell(node, "shop", &arguments)?;
+        assert!(!output.succeeded(), "{}", output.stderr);
+        assert!(output.stderr.contains(reason), "{}", output.stderr);
+        assert_eq!(outcome(node, "shop")?, before);
+    }
+    set_in_shell(node, "shop", &["--unset", "A", &large[2]])?.ok()?;
+    assert_eq!(container(node, "shop_web")?["Env"], json!(["HAS=bc"]));
+    Ok(())
+}

@@ -22,6 +22,9 @@ use crate::{Outcome, finish, selection, yaml};
 const NO_FILE: &str = "the cluster cannot read other files than those of the release. Deploy from the project, or put the content \
                        inline: use \"content\" for configs and secrets, and \"environment\" for services";
 
+/// How many variables can be changed at once. Each makes [`KeptProject::set`] read all env files again.
+const CHANGES_MAX: usize = 256;
+
 /// The files and inputs of a release, which may have been edited since.
 #[derive(Debug, Clone, Default)]
 pub struct KeptProject {
@@ -105,6 +108,12 @@ impl KeptProject {
         &mut self,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<String>, String> {
+        if changes.len() > CHANGES_MAX {
+            return Err(format!(
+                "too many variables: got {}, expected at most {CHANGES_MAX} at once; change them in the project, and deploy that",
+                changes.len()
+            ));
+        }
         let (known, before) = (self.names(), self.variables());
         let dot_env = self.folder().absolute(".env");
         let mut changed = Vec::new();
