@@ -188,4 +188,7 @@ async fn a_secret_names_the_services_that_have_returned_to_an_earlier_version() 
     assert!(!current.contains("has version"), "{current}");
     run(node, "service rollback -d web");
     assert_shows(&page(&client, "/secrets/key").await, &["has version 1"]);
+    for path in ["/secrets/key", "/files"] {
+        assert_shows(&page(&client, path).await, &["1 in use", "2 only stored"]);
+    }
 }

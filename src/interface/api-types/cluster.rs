@@ -10,9 +10,9 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::nullable::nullable;
 use swarmr_spec::{Availability, ClusterId, ClusterSpec, Nanos};
 
-use crate::Meta;
 use crate::certificate::issuer_and_key;
 use crate::trust::Roots;
+use crate::{Meta, Node};
 
 /// The response to `GET /swarm`. `/info` contains the same without the join tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -32,6 +32,15 @@ pub struct Swarm {
     pub data_path_port: u16,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_tokens: Option<JoinTokens>,
+}
+
+impl Swarm {
+    /// Returns whether any rotation of the root CA has ended. A node that is down drops the old root when it
+    /// returns.
+    pub fn has_one_root(&self, nodes: &[Node]) -> bool {
+        let is_settled = |it: &Node| it.description.tls_info == self.tls_info || it.is_down();
+        !self.root_rotation_in_progress && nodes.iter().all(is_settled)
+    }
 }
 
 /// The root CA that signs the cluster's certificates.

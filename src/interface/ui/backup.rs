@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
-use crate::parts::path;
+use crate::parts::{message, path};
 use crate::reply;
 
 /// Deadline for the archive to begin. It exceeds the time that the API waits for tasks to stop.
@@ -104,7 +104,7 @@ fn render(ui_user: &UiUser, name: &str, form: &Query, refusal: Option<Refusal>) 
     let param = |name: &str| form.get(name).unwrap_or_default();
     let body = html! {
         p { "The backup is a tar archive. To restore it, run " code { "swarmr volume restore" } "." }
-        @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
+        @if let Some(refusal) = &refusal { p.refusal role="alert" { (message(&refusal.message)) } }
         form.fields.card method="post" {
             input type="hidden" name="token" value=(ui_user.token);
             div.field {

@@ -7,8 +7,9 @@
 //! `stack` deploys, rolls back and removes stacks, `backup` downloads volumes, and `shell` opens a shell in a task's container.
 //!
 //! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `ViewContext`
-//! to a `RenderedView`.
+//! to a `RenderedView`. An action also needs an entry in [`ACTIONS`].
 
+mod actions;
 mod asset;
 mod auth;
 mod backup;
@@ -49,6 +50,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_state::FindError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+pub use self::actions::{ACTIONS, action_of};
 use self::auth::{Authenticator, UiUser};
 use self::change::{Change as _, VolumeChange, file, form, object, operation, secret};
 use self::context::ViewContext;
@@ -125,6 +127,10 @@ impl UiHandler for WebUi {
             "GET" => self.handle_get(&ui_user, ui_request, parts).await,
             "POST" if !Authenticator::passes_csrf_check(&ui_request, &ui_user) => {
                 login::csrf_failure()
+            }
+            "POST" if parts == ["logout"] => login::sign_out(authenticator, &ui_request).await,
+            "POST" if action_of(&ui_request.path).is_none() => {
+                missing(&ui_user, "There is no such action.")
             }
             "POST" => self.submit(&ui_user, ui_request, parts).await,
             _ => missing(&ui_user, "The web UI supports only GET and POST requests."),
@@ -228,7 +234,6 @@ impl WebUi {
         parts: &[&str],
     ) -> Response<Body> {
         match parts {
-            ["logout"] => return login::sign_out(&self.authenticator, ui_request).await,
             ["volumes", name, "restore"] => {
                 return operation::restore(ui_user, ui_request, name, &ui_request.form).await;
             }

@@ -2,11 +2,13 @@
 //!
 //! - A form with a `key` is finished even if the browser leaves.
 //! - The same form again waits for the first, and leads to the same page. One that was refused is tried again.
+//! - A preview is not remembered, and a session has a limit of its own, so that one user can neither hold up
+//!   the forms of others nor have them forgotten by forms that change nothing.
 //! - Only this process remembers them. The key is also the API's idempotency key, or the form names the
 //!   version that it changes, so another manager does not repeat the change either.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use hyper::header::LOCATION;
 use hyper::{Response, StatusCode};
@@ -23,6 +25,10 @@ use crate::{missing, reply};
 
 /// How many forms are remembered, and so how many can be in progress.
 const KEPT: usize = 1000;
+/// How many forms of one session can be in progress. Each keeps its whole content in memory.
+const IN_PROGRESS_MAX: usize = 16;
+/// The values of the field `do` that ask only for a preview.
+const PREVIEWS: [&str; 3] = ["check", "plan", "preview"];
 
 /// The result of a form that has changed something.
 #[derive(Debug)]
@@ -31,14 +37,22 @@ struct Done {
     warnings: Vec<String>,
 }
 
-type Slot = Arc<tokio::sync::Mutex<Option<Done>>>;
+/// One form. It is in progress while anything but [`Submissions`] refers to it.
+#[derive(Debug)]
+struct Slot {
+    id: String,
+    /// The token of the session that has submitted it.
+    session: String,
+    turn: Arc<tokio::sync::Mutex<()>>,
+    done: OnceLock<Done>,
+}
 
 #[derive(Debug, Clone)]
 struct Warnings(Vec<String>);
 
 /// Oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Submissions(Mutex<VecDeque<(String, Slot)>>);
+pub(crate) struct Submissions(Mutex<VecDeque<Arc<Slot>>>);
 
 /// Redirects to `next`, by way of a page with the warnings if there are any.
 pub(crate) fn redirect_with(next: &str, warnings: Vec<String>) -> Response<Body> {
@@ -47,9 +61,12 @@ pub(crate) fn redirect_with(next: &str, warnings: Vec<String>) -> Response<Body>
     response
 }
 
-/// Identifies a user's form with all of its values. Returns `None` if it has no key.
+/// Identifies a user's form with all of its values. Returns `None` if it has no key, or is a preview.
 pub(crate) fn identify(ui_user: &UiUser, ui_request: &UiRequest) -> Option<String> {
     let form = &ui_request.form;
+    if form.get("do").is_some_and(|it| PREVIEWS.contains(&it)) {
+        return None;
+    }
     let fields = form.with("key", form.get("key")?);
     let text = format!("{}\n{}\n{fields}", ui_user.token, ui_request.path);
     Some(hex::encode(Sha256::digest(text.as_bytes())))
@@ -62,22 +79,21 @@ impl Submissions {
         id: String,
         work: impl Future<Output = Response<Body>> + Send + 'static,
     ) -> Response<Body> {
-        let Some(slot) = self.slot(&id) else {
-            let why = format!("This manager is busy with {KEPT} other changes. Try again later.");
-            return unavailable(ui_user, &why);
+        let Some(slot) = self.slot(&ui_user.token, &id) else {
+            let why = "Nothing was changed, because too many other changes are in progress. Try again later.";
+            return unavailable(ui_user, why);
         };
-        let mut done = slot.lock_owned().await;
-        if let Some(done) = &*done {
+        let turn = slot.turn.clone().lock_owned().await;
+        if let Some(done) = slot.done.get() {
             return done.redirect(&id);
         }
         let (sender, receiver) = oneshot::channel();
         ui_user.api_client.spawn(async move {
             let mut response = work.await;
             if let Some(result) = Done::of(&response) {
-                response = result.redirect(&id);
-                *done = Some(result);
+                response = slot.done.get_or_init(|| result).redirect(&id);
             }
-            drop(done);
+            drop((turn, slot));
             // The browser may have left.
             drop(sender.send(response));
         });
@@ -89,11 +105,10 @@ impl Submissions {
         })
     }
 
-    /// Renders the warnings about a change.
+    /// Renders the warnings about a change, only for its own session: they name what others may not see.
     pub(crate) fn warnings(&self, ui_user: &UiUser, id: &str) -> Response<Body> {
-        let slot = find(&self.0.lock(), id);
-        let done = slot.and_then(|slot| slot.try_lock_owned().ok());
-        let Some(done) = done.as_deref().and_then(Option::as_ref) else {
+        let slot = find(&self.0.lock(), &ui_user.token, id);
+        let Some(done) = slot.as_ref().and_then(|it| it.done.get()) else {
             return missing(ui_user, "These warnings are no longer kept.");
         };
         let body = html! {
@@ -103,26 +118,38 @@ impl Submissions {
         Layout::of(ui_user, "Accepted with warnings").answer(StatusCode::OK, body)
     }
 
-    fn slot(&self, id: &str) -> Option<Slot> {
+    /// Returns `None` if too many forms are in progress.
+    fn slot(&self, session: &str, id: &str) -> Option<Arc<Slot>> {
         let mut all = self.0.lock();
-        if let Some(slot) = find(&all, id) {
+        if let Some(slot) = find(&all, session, id) {
             return Some(slot);
         }
-        if all.len() >= KEPT {
-            let idle = all
-                .iter()
-                .position(|(_, slot)| Arc::strong_count(slot) == 1)?;
-            all.remove(idle);
+        let is_in_progress = |slot: &Arc<Slot>| Arc::strong_count(slot) > 1;
+        all.retain(|it| is_in_progress(it) || it.done.get().is_some());
+        let own = all
+            .iter()
+            .filter(|it| it.session == session && is_in_progress(it));
+        if own.count() >= IN_PROGRESS_MAX {
+            return None;
         }
-        let slot = Slot::default();
-        all.push_back((id.to_owned(), slot.clone()));
+        if all.len() >= KEPT {
+            let oldest = all.iter().position(|it| !is_in_progress(it))?;
+            all.remove(oldest);
+        }
+        let slot = Arc::new(Slot {
+            id: id.to_owned(),
+            session: session.to_owned(),
+            turn: Arc::default(),
+            done: OnceLock::new(),
+        });
+        all.push_back(slot.clone());
         Some(slot)
     }
 }
 
-fn find(all: &VecDeque<(String, Slot)>, id: &str) -> Option<Slot> {
-    let found = all.iter().find(|(known, _)| known == id);
-    found.map(|(_, slot)| slot.clone())
+fn find(all: &VecDeque<Arc<Slot>>, session: &str, id: &str) -> Option<Arc<Slot>> {
+    let found = all.iter().find(|it| it.id == id && it.session == session);
+    found.cloned()
 }
 
 impl Done {
@@ -147,4 +174,45 @@ impl Done {
 fn unavailable(ui_user: &UiUser, why: &str) -> Response<Body> {
     let body = html! { p { (why) } };
     Layout::of(ui_user, "Temporarily unavailable").answer(StatusCode::SERVICE_UNAVAILABLE, body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn finish(submissions: &Submissions, id: &str) {
+        let done = Done {
+            next: String::new(),
+            warnings: Vec::new(),
+        };
+        submissions.slot("ada", id).unwrap().done.set(done).unwrap();
+    }
+
+    #[test]
+    fn only_later_changes_make_it_forget_a_change() {
+        let submissions = Submissions::default();
+        let is_known = |session: &str| find(&submissions.0.lock(), session, "restore").is_some();
+        finish(&submissions, "restore");
+        for refused in 0..=KEPT {
+            submissions.slot("bob", &refused.to_string()).unwrap();
+        }
+        assert!(is_known("ada") && !is_known("bob"));
+        for later in 0..KEPT {
+            finish(&submissions, &later.to_string());
+        }
+        assert!(!is_known("ada"));
+        assert_eq!(submissions.0.lock().len(), KEPT);
+    }
+
+    #[test]
+    fn a_busy_session_holds_up_only_itself() {
+        let submissions = Submissions::default();
+        let begin = |id: usize| submissions.slot("bob", &id.to_string());
+        let mut running = Vec::from_iter((0..IN_PROGRESS_MAX).map(begin));
+        assert!(begin(IN_PROGRESS_MAX).is_none());
+        assert!(begin(0).is_some(), "a repeated form waits for its first");
+        assert!(submissions.slot("ada", "other").is_some());
+        running.pop();
+        assert!(begin(IN_PROGRESS_MAX).is_some());
+    }
 }

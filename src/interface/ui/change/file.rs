@@ -11,7 +11,7 @@ use swarmr_spec::remote::ClientRole;
 
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden, naming_hint};
-use crate::parts::path;
+use crate::parts::{message, path};
 use crate::reply;
 
 /// Returns the role that the API requires to create or change a secret or a config.
@@ -92,7 +92,7 @@ fn render(
         form.fields.card method="post" {
             input type="hidden" name="token" value=(ui_user.token);
             input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
-            @if let Some(refusal) = refusal { p.refusal role="alert" { (refusal.message) } }
+            @if let Some(refusal) = refusal { p.refusal role="alert" { (message(&refusal.message)) } }
             div.field {
                 label for="name" { "Name" }
                 input #name name="name" value=(name) required autocomplete="off" autocapitalize="none"

@@ -8,6 +8,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
 
 use super::{After, Change, PendingChange};
+use crate::outcome::{Subject, root_id};
 use crate::parts::path;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,9 +80,13 @@ impl Rotation {
         };
         let version = params.get("version").map(str::to_owned);
         let version = version.unwrap_or_else(|| cluster.meta.version.to_string());
-        let mut spec = wire::cluster::render(cluster).spec;
+        let wire::Swarm {
+            mut spec, tls_info, ..
+        } = wire::cluster::render(cluster);
+        let mut next = path(&["access"]);
         if self == Self::Root {
             spec.ca_config.force_rotate += 1;
+            next = Subject::Root(root_id(&tls_info.trust_root)).on(&next);
         }
         Some(PendingChange {
             title: title.to_owned(),
@@ -93,7 +98,7 @@ impl Rotation {
             params: vec![("version", version)],
             choice: None,
             back: path(&["access"]),
-            after: After::Page(path(&["access"])),
+            after: After::Page(next),
         })
     }
 }

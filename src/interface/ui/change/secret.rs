@@ -18,7 +18,7 @@ use super::file::{content_field, required_role, submitted_content};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::outcome::Subject;
-use crate::parts::{links, path, stack_path};
+use crate::parts::{links, message, path, stack_path};
 use crate::stack::rotation;
 use crate::{missing, reply};
 
@@ -133,7 +133,7 @@ async fn release_effect(api: &InProcessClient, secret: &Secret, stack: &str) -> 
         @match planned {
             Ok((notes, _)) if notes.is_empty() => p { "No running service uses it, so none will try the new value." },
             Ok((notes, _)) => ul.notes { @for note in &notes { li { (note) } } },
-            Err(refusal) => p.refusal { (refusal.message) },
+            Err(refusal) => p.refusal { (message(&refusal.message)) },
         }
     }
 }
@@ -172,7 +172,7 @@ fn render(ui_user: &UiUser, secret: &Secret, effect: &Markup, refusal: Option<&R
             input type="hidden" name="token" value=(ui_user.token);
             input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
             input type="hidden" name="version" value=(secret.meta.version);
-            @if let Some(refusal) = refusal { p.refusal role="alert" { (refusal.message) } }
+            @if let Some(refusal) = refusal { p.refusal role="alert" { (message(&refusal.message)) } }
             (content_field(FileKind::Secret, "", "update"))
             div.buttons {
                 button.main { "Rotate secret" }

@@ -18,7 +18,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_state::objects::revision::RevisionCause;
 use swarmr_state::{Service, State};
 
-use super::{Outcome, Subject, Verdict};
+use super::{Outcome, Subject, Verdict, root_id};
 use crate::parts::{path, restore_path};
 
 /// The rest of the page waits meanwhile.
@@ -43,6 +43,7 @@ pub(super) async fn judge(api: &InProcessClient, subject: &Subject) -> Outcome {
     let judged = match subject {
         Subject::Service {
             name,
+            id,
             operation,
             revision,
             since,
@@ -52,6 +53,12 @@ pub(super) async fn judge(api: &InProcessClient, subject: &Subject) -> Outcome {
                 None if operation.rollback_requested => format!("Rollback of {name}"),
                 None => format!("Change of {name}"),
             };
+            let service = state.find_service(name).ok();
+            if !id.is_empty() && service.is_some_and(|it| it.id.to_string() != *id) {
+                let reason = format!("Service {name} has been removed and created again since.");
+                judge.conclude(Verdict::Unknown, reason);
+                return judge.outcome;
+            }
             judge
                 .service(name, operation.clone(), *revision, *since)
                 .await
@@ -61,6 +68,7 @@ pub(super) async fn judge(api: &InProcessClient, subject: &Subject) -> Outcome {
         Subject::Drain(node) => judge.drain(node).await,
         Subject::Operation(id) => judge.operation(*id).await,
         Subject::Backup(volume, id) => judge.backup(volume, *id).await,
+        Subject::Root(former) => judge.root(former).await,
     };
     match judged {
         Ok(()) => {}
@@ -177,7 +185,7 @@ impl Judge<'_> {
             releases => releases?,
         };
         let Some(release) = releases.iter().find(|it| it.release == number) else {
-            if releases.is_empty() {
+            if releases.is_empty() && number == 1 {
                 self.conclude(Verdict::Failed, "");
                 self.note(
                     "The stack was removed, as happens when its first release is rolled back.",
@@ -227,6 +235,14 @@ impl Judge<'_> {
 
     async fn drain(&mut self, id: &str) -> Result<(), ClientError> {
         "Drain".clone_into(&mut self.outcome.title);
+        if self.api.namespaces().is_some() {
+            // The node would seem empty once the user's own tasks have left.
+            self.conclude(
+                Verdict::Unknown,
+                "Only users of the whole cluster see all tasks of a node.",
+            );
+            return Ok(());
+        }
         let node = self.client.call(api::nodes::inspect(id)).await?;
         self.outcome.title = format!("Drain of {}", node.name());
         let Some(drain) = node.swarmr.as_ref().and_then(|it| it.drain.as_ref()) else {
@@ -297,6 +313,25 @@ impl Judge<'_> {
             && operation.volumes.iter().all(|it| !it.replaced)
         {
             self.note("The volumes have their previous content.");
+        }
+        Ok(())
+    }
+
+    async fn root(&mut self, former: &str) -> Result<(), ClientError> {
+        "Rotation of the root CA".clone_into(&mut self.outcome.title);
+        let nodes = self.client.call(api::nodes::list()).await?;
+        let swarm = self.client.call(api::swarm::inspect()).await?;
+        if !swarm.has_one_root(&nodes) {
+            let down = nodes.iter().filter(|it| it.is_down());
+            let advice = || "is down: start it, or remove it".to_owned();
+            self.outcome.lines = down.map(|it| Line::plain(it.name(), advice())).collect();
+        } else if root_id(&swarm.tls_info.trust_root) == former {
+            self.conclude(
+                Verdict::Failed,
+                "It was aborted, and the cluster keeps its root CA.",
+            );
+        } else {
+            self.conclude(Verdict::Succeeded, "The join tokens have changed.");
         }
         Ok(())
     }

@@ -15,8 +15,8 @@ use swarmr_http_server::{InProcessClient, Query};
 use swarmr_spec::TaskId;
 use tokio::time::timeout;
 
-pub(crate) use self::subject::{Subject, follow_service};
-use crate::parts::{Part, Tone, short_digests, state};
+pub(crate) use self::subject::{Subject, follow_service, root_id};
+use crate::parts::{Part, Tone, message, short_digests, state};
 
 /// How often a change in progress is polled. Its last step is often only the passing of time.
 pub(crate) const POLL_PERIOD: Duration = Duration::from_millis(500);
@@ -100,7 +100,7 @@ impl Outcome {
         let is_pending = self.verdict == Verdict::Pending;
         let body = html! {
             p role="status" data-verdict=(word) { (state(tone, word)) }
-            @if !self.reason.is_empty() { p { (short_digests(&self.reason)) } }
+            @if !self.reason.is_empty() { p { (message(&short_digests(&self.reason))) } }
             @if is_pending && !self.lines.is_empty() { ul { @for line in &self.lines { (step(line)) } } }
             (log(&self.log))
             @for note in &self.notes { p { (note) } }

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use sha2::{Digest as _, Sha256};
 use swarmr_api_types::uri::encode;
 use swarmr_client::api;
 use swarmr_client::watch::Operation;
@@ -14,6 +15,8 @@ use crate::parts::path;
 pub(crate) enum Subject {
     Service {
         name: String,
+        /// Tells it from a later service of the same name. Empty if this manager did not know it yet.
+        id: String,
         operation: Operation,
         /// The service's revision after the change.
         revision: u64,
@@ -29,6 +32,8 @@ pub(crate) enum Subject {
     Operation(u64),
     /// A volume, and the ID of the request.
     Backup(String, u64),
+    /// A rotation of the root CA, by the [`root_id`] of the one that it replaces.
+    Root(String),
 }
 
 /// Returns the page that follows a change of a service, which has just been made.
@@ -40,13 +45,20 @@ pub(crate) async fn follow_service(
     // After a read through the API, this manager's own state has the change too.
     drop(api.client().call(api::services::inspect(name)).await);
     let state = api.state();
+    let service = state.find_service(name).ok();
     let subject = Subject::Service {
         name: name.to_owned(),
+        id: service.map(|it| it.id.to_string()).unwrap_or_default(),
         operation,
-        revision: state.find_service(name).map_or(0, |it| it.revision()),
+        revision: service.map_or(0, |it| it.revision()),
         since: api.now(),
     };
     subject.on(&path(&["services", name]))
+}
+
+/// Identifies a root certificate.
+pub(crate) fn root_id(pem: &str) -> String {
+    hex::encode(&Sha256::digest(pem.as_bytes())[..8])
 }
 
 impl Subject {
@@ -58,11 +70,13 @@ impl Subject {
         match self {
             Self::Service {
                 name,
+                id,
                 operation,
                 revision,
                 since,
             } => {
                 let mut url = format!("{}&since={}", named("service", name, *revision), since.0);
+                url += &format!("&object={}", encode(id));
                 if operation.rollback_requested {
                     url += "&rollback=1";
                 }
@@ -79,6 +93,7 @@ impl Subject {
             Self::Drain(node) => format!("{page}?follow=drain&name={}", encode(node)),
             Self::Operation(id) => format!("{page}?follow=operation&number={id}"),
             Self::Backup(volume, id) => named("backup", volume, *id),
+            Self::Root(former) => format!("{page}?follow=root&name={}", encode(former)),
         }
     }
 
@@ -93,6 +108,7 @@ impl Subject {
                 operation.run = value(query, "run");
                 Self::Service {
                     name: name()?,
+                    id: query.get("object").unwrap_or_default().to_owned(),
                     operation,
                     revision: number()?,
                     since: Timestamp(value::<i64>(query, "since")?.max(0)),
@@ -103,6 +119,7 @@ impl Subject {
             "drain" => Self::Drain(name()?),
             "operation" => Self::Operation(number()?),
             "backup" => Self::Backup(name()?, number()?),
+            "root" => Self::Root(name()?),
             _ => return None,
         })
     }
@@ -125,6 +142,7 @@ mod tests {
         for subject in [
             Subject::Service {
                 name: name(),
+                id: "a1".to_owned(),
                 operation,
                 revision: 3,
                 since: Timestamp(7),
@@ -134,6 +152,7 @@ mod tests {
             Subject::Drain(name()),
             Subject::Operation(9),
             Subject::Backup(name(), 1),
+            Subject::Root(root_id("root")),
         ] {
             let url = subject.on("");
             assert_eq!(

@@ -13,7 +13,7 @@ use crate::asset::COMPOSE;
 use crate::auth::UiUser;
 use crate::credentials;
 use crate::layout::{Layout, naming_hint};
-use crate::parts::{Tone, count, file_name, path, release_link, state};
+use crate::parts::{Tone, count, file_name, message, path, release_link, state};
 
 /// The height of an empty text area for a file, and the maximum for a stored one, in lines.
 const ROWS: usize = 24;
@@ -203,7 +203,7 @@ fn preview(outcome: &Outcome) -> Markup {
             h2 #preview-heading {
                 @if outcome.applied.is_some() { "Result of the deployment" } @else { "Planned changes" }
             }
-            @if let Some(refusal) = &outcome.refusal { p.refusal role="alert" { (refusal.message) } }
+            @if let Some(refusal) = &outcome.refusal { p.refusal role="alert" { (message(&refusal.message)) } }
             @if outcome.findings.iter().any(|it| it.is_error) {
                 p.refusal role="alert" { "Correct the " a href="#findings" { "errors" } " first." }
             }

@@ -9,7 +9,7 @@ use super::progress::{Progress, ProgressLog, outdated_preview, refusal_of};
 use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
-use crate::parts::{path, stack_path};
+use crate::parts::{message, path, stack_path};
 use crate::reply;
 
 /// Previews the removal or, if the form was `submitted`, carries it out and responds when the tasks have stopped.
@@ -40,7 +40,7 @@ pub(crate) async fn respond(
         p { "The services stop, dependants first, and the stack's releases are forgotten. Its volumes and their data stay." }
         section.card aria-labelledby="changes-heading" {
             h2 #changes-heading { "Changes" }
-            @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
+            @if let Some(refusal) = &refusal { p.refusal role="alert" { (message(&refusal.message)) } }
             @else if !can_apply { p { "There is nothing to remove." } }
             (progress.render())
             form method="post" {

@@ -12,7 +12,7 @@ use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::outcome::Subject;
-use crate::parts::{ago, links, stack_path};
+use crate::parts::{ago, links, message, stack_path};
 use crate::reply;
 
 /// The values of the parameter `code`, and their labels.
@@ -62,7 +62,7 @@ pub(crate) async fn respond(
     let body = html! {
         p { "All services stop while the data is replaced. The replaced data is kept as a snapshot, from which this can be undone." }
         (chooser(params))
-        @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
+        @if let Some(refusal) = &refusal { p.refusal role="alert" { (message(&refusal.message)) } }
         (preview)
         p { a href=(stack_path(stack)) { "Cancel" } }
     };
@@ -119,7 +119,7 @@ fn chooser(params: &Query) -> Markup {
 fn confirmation(ui_user: &UiUser, plan: &Plan, params: &Query, previewed: &str) -> Markup {
     let log = ProgressLog::default();
     if let Err(error) = plan.report(&mut ChangeLog::new(&log, DeployMode::DryRun, false)) {
-        return html! { p.refusal { (refusal_of(error.into()).message) } };
+        return html! { p.refusal { (message(&refusal_of(error.into()).message)) } };
     }
     let Some(RestorePlan {
         snapshot: Some(snapshot),

@@ -11,7 +11,7 @@ use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
 use crate::outcome::Subject;
-use crate::parts::{releases_path, stack_path};
+use crate::parts::{message, releases_path, stack_path};
 use crate::reply;
 
 /// Previews the rollback to release `to` or, if the form was `submitted`, applies it.
@@ -48,7 +48,7 @@ pub(crate) async fn respond(
         p { "The stack's services return to their specs in that release. The data in volumes does not change; to take it back too, restore a snapshot from the timeline." }
         section.card aria-labelledby="changes-heading" {
             h2 #changes-heading { @if is_confirmed { "Result of the rollback" } @else { "Planned changes" } }
-            @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
+            @if let Some(refusal) = &refusal { p.refusal role="alert" { (message(&refusal.message)) } }
             @else if !has_changes { p { "No changes: the stack already runs that release." } }
             (progress.render())
             form method="post" {

@@ -1,12 +1,12 @@
 //! The view of one secret or config. A config's content is shown, a secret's never.
 
 use maud::{Markup, html};
-use swarmr_spec::file::{FileId, FileKind};
+use swarmr_spec::file::FileKind;
 use swarmr_spec::service::Labels;
 use swarmr_state::objects::meta::Meta;
 use swarmr_state::{Config, Secret};
 
-use super::files::Users;
+use super::files::{Users, mounted_version, version};
 use crate::change::secret::rotate_button;
 use crate::change::{Removal, button};
 use crate::context::ViewContext;
@@ -61,8 +61,8 @@ fn summary(
     };
     let body = html! {
         (facts(&[
-            ("Version", html! { (number) }),
-            ("Used by", links(users, "services")),
+            ("Version", version(&ctx.state, &users, kind, name, number)),
+            ("Used by", links(users.iter().copied(), "services")),
             ("Other versions in use", other_versions(ctx, kind, name, number)),
             ("Labels", html! { (labels.join(", ")) }),
             ("Created", ago(meta.created_at, ctx.now)),
@@ -79,11 +79,7 @@ fn summary(
 /// Renders the services that have another version of a file, as after an update that was rolled back.
 fn other_versions(ctx: &ViewContext, kind: FileKind, name: &str, number: u64) -> Markup {
     let users = ctx.state.services().filter_map(|service| {
-        let mut files = service.spec.files();
-        let used = match files.find(|it| it.kind == kind && it.name == name)?.id {
-            FileId::Secret(id) => ctx.state.secret(id)?.number,
-            FileId::Config(id) => ctx.state.config(id)?.number,
-        };
+        let used = mounted_version(&ctx.state, &service.spec, kind, name)?;
         (used != number).then(|| (service.name(), used))
     });
     let users: Vec<(&str, u64)> = users.collect();

@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use swarmr_api_types::format::natural;
-use swarmr_spec::file::FileKind;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::State;
 
 use crate::change::file::create_buttons;
 use crate::context::ViewContext;
-use crate::parts::{Part, RenderedView, ago, count, empty_state, links, paginate, path};
+use crate::parts::{
+    Part, RenderedView, Tone, ago, count, empty_state, links, paginate, path, state,
+};
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -31,9 +33,9 @@ pub(super) fn files_of(spec: &ServiceSpec) -> BTreeSet<(FileKind, String)> {
 pub(super) struct Users<'a>(BTreeMap<(&'static str, String), BTreeSet<&'a str>>);
 
 impl<'a> Users<'a> {
-    pub(super) fn of(state: &'a State) -> Self {
+    pub(super) fn of(cluster: &'a State) -> Self {
         let mut users = Self::default();
-        for service in state.services() {
+        for service in cluster.services() {
             for (kind, name) in files_of(&service.spec) {
                 let users = users.0.entry((kind.word(), name)).or_default();
                 users.insert(service.name());
@@ -45,6 +47,48 @@ impl<'a> Users<'a> {
     pub(super) fn users_of(&self, kind: FileKind, name: &str) -> Vec<&'a str> {
         let users = self.0.get(&(kind.word(), name.to_owned()));
         users.into_iter().flatten().copied().collect()
+    }
+}
+
+/// Returns the version of a file that a spec mounts.
+pub(super) fn mounted_version(
+    cluster: &State,
+    spec: &ServiceSpec,
+    kind: FileKind,
+    name: &str,
+) -> Option<u64> {
+    Some(
+        match spec
+            .files()
+            .find(|it| it.kind == kind && it.name == name)?
+            .id
+        {
+            FileId::Secret(id) => cluster.secret(id)?.number,
+            FileId::Config(id) => cluster.config(id)?.number,
+        },
+    )
+}
+
+/// Renders the versions that servers have, before the `newest` if they differ, as after a rollback.
+pub(super) fn version(
+    cluster: &State,
+    users: &[&str],
+    kind: FileKind,
+    name: &str,
+    newest: u64,
+) -> Markup {
+    let services = users.iter().filter_map(|it| cluster.service_named(it));
+    let servers = services.filter(|it| it.job.is_none());
+    let used = BTreeSet::from_iter(
+        servers.filter_map(|it| mounted_version(cluster, &it.spec, kind, name)),
+    );
+    if used.iter().all(|it| *it == newest) {
+        return html! { (newest) };
+    }
+    let numbers = Vec::from_iter(used.iter().map(u64::to_string)).join(" and ");
+    html! {
+        (state(Tone::Bad, &format!("{numbers} in use")))
+        @if !used.contains(&newest) { ", " (newest) " only stored" }
     }
 }
 
@@ -92,12 +136,13 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 fn row(ctx: &ViewContext, users: &Users<'_>, file: &File<'_>) -> Markup {
     let kind = file.kind.word();
+    let users = users.users_of(file.kind, file.name);
     html! {
         tr {
             th scope="row" { a href=(path(&[&format!("{kind}s"), file.name])) { (file.name) } }
             td { (kind) }
-            td { (file.number) }
-            td { (links(users.users_of(file.kind, file.name), "services")) }
+            td { (version(&ctx.state, &users, file.kind, file.name, file.number)) }
+            td { (links(users.iter().copied(), "services")) }
             td { (ago(file.updated_at, ctx.now)) }
         }
     }

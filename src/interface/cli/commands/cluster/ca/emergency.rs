@@ -39,7 +39,7 @@ fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
         names.collect::<Vec<_>>().join(", ")
     };
     let managers = named(|node| node.manager_status.is_some());
-    let absent = named(super::is_down);
+    let absent = named(Node::is_down);
     let mut effects = vec![
         "The root CA is replaced within 10 s. All containers keep running. Afterwards:".to_owned(),
         "only certificates issued by the new root CA are trusted".to_owned(),

@@ -16,8 +16,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::get_swarm;
 use crate::connect::context::Context;
 use crate::connect::input;
+use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
-use crate::output::{SafeText, word};
 use crate::progress::{Line, ProgressRenderer};
 
 const POLL_PERIOD: Duration = Duration::from_millis(300);
@@ -91,7 +91,15 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
         if args.detach {
             return Ok(());
         }
-        wait(context, args.quiet, args.emergency).await?;
+        let former = swarm.tls_info.trust_root.trim();
+        let requested = args.ca_cert.as_deref().map(read).transpose()?;
+        let root = wait(context, args.quiet, args.emergency).await?;
+        if root.trim() == former && requested.is_none_or(|it| it.trim() != former) {
+            return Err(Failure::error(
+                "the rotation was aborted, and the cluster keeps its root CA",
+            )
+            .next("\"swarmr audit\" shows who aborted it."));
+        }
         if args.emergency {
             return emergency::print_rejoin_instructions(context).await;
         }
@@ -148,8 +156,8 @@ async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
     )
 }
 
-/// Shows the progress of the rotation until it completes.
-async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), Failure> {
+/// Shows the progress of the rotation until it ends. Returns the root certificate then.
+async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<String, Failure> {
     let mut renderer = ProgressRenderer::new(quiet);
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
@@ -160,12 +168,8 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
             Ok((swarm, nodes)) => {
                 failed_polls = 0;
                 renderer.paint(&lines(&swarm, &nodes, is_emergency));
-                // A node that is down drops the old root when it returns.
-                let settled = nodes
-                    .iter()
-                    .all(|node| trusts_only_new_root(&swarm, node) || is_down(node));
-                if !swarm.root_rotation_in_progress && settled {
-                    return Ok(());
+                if swarm.has_one_root(&nodes) {
+                    return Ok(swarm.tls_info.trust_root);
                 }
             }
             // A leader election may be in progress. The poll is read-only, so retrying is safe.
@@ -193,10 +197,6 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
 async fn poll(context: &Context) -> Result<(Swarm, Vec<Node>), Failure> {
     let nodes = context.call(api::nodes::list()).await?;
     Ok((get_swarm(context).await?, nodes))
-}
-
-fn is_down(node: &Node) -> bool {
-    word(&node.status.state) == "down"
 }
 
 /// Returns the certificate status that the node reports.
@@ -234,8 +234,8 @@ fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
         .filter(|node| !has_new_certificate(swarm, node));
     let named = waiting.take(MAX_LISTED_NODES).map(|node| {
         let text = match certificate(node) {
-            _ if is_down(node) && is_emergency => "is down: it must rejoin with a join token",
-            _ if is_down(node) => "is down: start it, or remove it with swarmr node rm",
+            _ if node.is_down() && is_emergency => "is down: it must rejoin with a join token",
+            _ if node.is_down() => "is down: start it, or remove it with swarmr node rm",
             None => "does not report its certificate",
             Some(certificate) if !certificate.trouble.is_empty() => certificate.trouble.as_str(),
             Some(_) => "is waiting for its certificate",
