@@ -65,7 +65,11 @@ impl UiClient {
 
     /// Returns an operator who is signed in to a daemon.
     pub(super) async fn on(node: &LocalNode) -> Self {
-        let links = helpers::run(node, "ui --role operator");
+        Self::on_as(node, "operator").await
+    }
+
+    pub(super) async fn on_as(node: &LocalNode, role: &str) -> Self {
+        let links = helpers::run(node, &format!("ui --role {role}"));
         let link = links.lines().find(|link| link.starts_with("http://"));
         let (mut client, code) = Self::with_link(link.unwrap());
         client.sign_in(&code).await.expect(303);
