@@ -251,6 +251,7 @@ pub enum MemberStage {
 
 /// The content of [`crate::Op::ChangeOperation`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "`Op` boxes the whole change")]
 pub enum OperationChange {
     /// Replies with the operation's ID as the version. The request for a move that is unnecessary replies
     /// with `Done`.
