@@ -225,7 +225,7 @@ fn a_restore_succeeds_only_if_its_services_are_back() {
     }
 }
 
-fn restore_operation(id: u64, phase: &str) -> serde_json::Value {
+fn restore_operation(id: u64, phase: &str) -> Value {
     let volume = json!({"Name": "db", "Node": "h1", "NodeID": NODE, "Time": LATER});
     json!({"ID": id, "Kind": "restore", "Volumes": [volume], "Phase": phase})
 }
