@@ -16,12 +16,13 @@ type Check = (&'static str, fn(&MailHost) -> Result<()>);
 
 #[test]
 fn events_are_sent_through_a_mail_server() {
-    let checks: [Check; 3] = [
+    let checks: [Check; 4] = [
         (
             "no_login_without_verified_tls",
             no_login_without_verified_tls,
         ),
         ("each_kind_of_connection", each_kind_of_connection),
+        ("refused_recipients", refused_recipients),
         (
             "retry_with_a_corrected_password",
             retry_with_a_corrected_password,
@@ -136,6 +137,26 @@ fn each_kind_of_connection(server: &MailHost) -> Result<()> {
         ensure!(
             mail.len() == 1 && headers.iter().all(|it| mail[0].contains(it)),
             "{url}: {mail:?}"
+        );
+    }
+    Ok(())
+}
+
+fn refused_recipients(server: &MailHost) -> Result<()> {
+    for (others, count) in [(",b@shop.test", 1), ("", 0)] {
+        let to = format!("gone@shop.test,full@shop.test{others}");
+        let tested = server.test(&format!(
+            "smtp://127.0.0.1?from=a@shop.test&to={to}&tls=none"
+        ))?;
+        let names = ["gone@shop.test", "550", "full@shop.test", "452"];
+        ensure!(
+            !tested.succeeded() && names.iter().all(|it| tested.stderr.contains(it)),
+            "{tested}"
+        );
+        let mail = server.take_mail()?;
+        ensure!(
+            mail.len() == count && mail.iter().all(|it| it.contains("X-RcptTo: b@shop.test\n")),
+            "{mail:?}"
         );
     }
     Ok(())

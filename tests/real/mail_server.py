@@ -13,6 +13,15 @@ from aiosmtpd.handlers import Mailbox
 from aiosmtpd.smtp import AuthResult
 
 
+class Inbox(Mailbox):
+    async def handle_RCPT(self, _server, _session, envelope, address, _options):
+        refusals = {"gone@shop.test": "550 No such user", "full@shop.test": "452 Mailbox full"}
+        if address in refusals:
+            return refusals[address]
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+
 def tls(folder):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
@@ -36,7 +45,7 @@ def main():
     }
     for port, options in servers.items():
         Controller(
-            Mailbox(folder / "mail"),
+            Inbox(folder / "mail"),
             hostname="127.0.0.1",
             port=port,
             server_hostname="mail.test",

@@ -1,12 +1,17 @@
 //! Delivery of one event by e-mail.
+//!
+//! A refused recipient does not keep the message from the others. lettre's transport does not say whom
+//! the server has refused, so this module holds the conversation itself.
 
 use std::time::Duration;
 
+use lettre::Message;
 use lettre::address::AddressError;
 use lettre::message::header::ContentType;
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Tls, TlsParameters};
-use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::{ClientId, MailBodyParameter, MailParameter};
 use swarmr_api_types::mail::{MailEncryption, MailTarget, MailTargetError};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
@@ -32,6 +37,13 @@ pub enum MailError {
     Message(#[from] lettre::error::Error),
     #[error(transparent)]
     Smtp(#[from] lettre::transport::smtp::Error),
+    #[error("the mail server refused {recipients}")]
+    Refused {
+        recipients: String,
+        is_permanent: bool,
+    },
+    #[error("the mail server refused {0}; the other recipients got the message")]
+    PartlyRefused(String),
     #[error("the mail server did not finish within {} s", DEADLINE.as_secs())]
     TimedOut,
     #[error("cannot read the host's root certificates: {0}")]
@@ -40,7 +52,11 @@ pub enum MailError {
 
 impl MailError {
     pub(super) fn is_permanent(&self) -> bool {
-        matches!(self, Self::Smtp(error) if error.is_permanent())
+        match self {
+            Self::Smtp(error) => error.is_permanent(),
+            Self::Refused { is_permanent, .. } => *is_permanent,
+            _ => false,
+        }
     }
 }
 
@@ -74,23 +90,79 @@ impl Letter {
     ) -> Result<(), MailError> {
         let target: MailTarget = url.parse()?;
         let message = self.address(&target, id)?;
-        let host = target.host.clone();
-        let verified = || spawn_blocking(move || TlsParameters::new(host));
-        let tls = match target.encryption {
-            MailEncryption::StartTls => Tls::Required(verified().await??),
-            MailEncryption::Tls => Tls::Wrapper(verified().await??),
-            MailEncryption::None => Tls::None,
-        };
-        let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(target.host)
-            .port(target.port)
-            .tls(tls);
-        if let Some((user, password)) = target.user.zip(password) {
-            server = server.credentials(Credentials::new(user, password));
+        let sent = timeout(DEADLINE, async {
+            let mut server = connect(target, password).await?;
+            let sent = transmit(&mut server, &message).await;
+            server.abort().await;
+            sent
+        });
+        sent.await.map_err(|_| MailError::TimedOut)?
+    }
+}
+
+async fn connect(
+    target: MailTarget,
+    password: Option<String>,
+) -> Result<AsyncSmtpConnection, MailError> {
+    let host = target.host.clone();
+    let verified = || spawn_blocking(move || TlsParameters::new(host));
+    let (at_once, after_greeting) = match target.encryption {
+        MailEncryption::StartTls => (None, Some(verified().await??)),
+        MailEncryption::Tls => (Some(verified().await??), None),
+        MailEncryption::None => (None, None),
+    };
+    let name = ClientId::default();
+    let address = (target.host, target.port);
+    let mut server =
+        AsyncSmtpConnection::connect_tokio1(address, None, &name, at_once, None).await?;
+    if let Some(tls) = after_greeting {
+        server.starttls(tls, &name).await?;
+    }
+    if let Some((user, password)) = target.user.zip(password) {
+        let credentials = Credentials::new(user, password);
+        server.auth(DEFAULT_MECHANISMS, &credentials).await?;
+    }
+    Ok(server)
+}
+
+async fn transmit(server: &mut AsyncSmtpConnection, message: &Message) -> Result<(), MailError> {
+    let (envelope, bytes) = (message.envelope(), message.formatted());
+    // Everything but the addresses is encoded as ASCII.
+    let options = if bytes.is_ascii() {
+        Vec::new()
+    } else {
+        vec![
+            MailParameter::SmtpUtfEight,
+            MailParameter::Body(MailBodyParameter::EightBitMime),
+        ]
+    };
+    server
+        .command(Mail::new(envelope.from().cloned(), options))
+        .await?;
+    let mut refused = Vec::new();
+    let mut is_permanent = true;
+    for to in envelope.to() {
+        if let Err(error) = server.command(Rcpt::new(to.clone(), Vec::new())).await {
+            if error.status().is_none() {
+                return Err(error.into());
+            }
+            is_permanent &= error.is_permanent();
+            refused.push(format!("{to} ({error})"));
         }
-        let server = server.build::<Tokio1Executor>();
-        let sent = timeout(DEADLINE, server.send(message)).await;
-        sent.map_err(|_| MailError::TimedOut)??;
+    }
+    let recipients = refused.join(", ");
+    if refused.len() == envelope.to().len() {
+        return Err(MailError::Refused {
+            recipients,
+            is_permanent,
+        });
+    }
+    server.command(Data).await?;
+    server.message(&bytes).await?;
+    if refused.is_empty() {
         Ok(())
+    } else {
+        Err(MailError::PartlyRefused(recipients))
     }
 }
 

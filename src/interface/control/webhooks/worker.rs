@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::delivery::{Delivery, DeliveryError};
+use super::mail::MailError;
 use super::selection::Selection;
 use crate::daemon::Control;
 use crate::events::hub::{EventHub, Reader};
@@ -135,7 +136,9 @@ impl DeliveryLoop {
             permanent_errors += u32::from(is_permanent_error(&error));
             let state = self.control.local_state();
             let age = self.control.cluster_time(&state) - state.to_cluster_time(at);
-            if permanent_errors == PERMANENT_ERRORS_MAX || age > EVENT_AGE_MAX {
+            // A retry would repeat the message for the other recipients, and delay their next ones.
+            let is_final = matches!(error, DeliveryError::Mail(MailError::PartlyRefused(_)));
+            if is_final || permanent_errors == PERMANENT_ERRORS_MAX || age > EVENT_AGE_MAX {
                 tracing::warn!(
                     webhook = name,
                     id = delivery.id,
