@@ -1,28 +1,36 @@
 //! Keeps one cause from raising several alerts. Performs no I/O.
 //!
-//! Two findings share a cause if they began within five minutes, and concern one service, one stack, or
-//! a node and a service with a task on it. While one of them fires, the other is only a problem. If
-//! neither does yet, the likelier cause goes first.
+//! Two findings share a cause if they began within five minutes, and concern one service. Those about
+//! waiting also do if they concern one stack, or a node and a service with a task on it. While one of
+//! them fires, the other is only a problem. If neither does yet, the likelier cause goes first.
+//!
+//! Only a failure stands in for a failure, so that a harmless warning never hides an outage.
 
 use swarmr_api_types::alert_kind::*;
 use swarmr_spec::Nanos;
 use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
+use super::subject::awaits_verdict;
 use crate::status::name;
 
 /// Causes come before their effects.
-const ORDER: [&Kind; 7] = [
+const ORDER: [&Kind; 9] = [
     MEMORY_PRESSURE,
     CPU_PRESSURE,
     MEMORY_LIMIT,
     CPU_LIMIT,
     ROUTE_SLOW,
+    CRASH_LOOP,
+    ROUTE_WITHOUT_BACKENDS,
     ROUTE_ERRORS,
     SERVICE_FLAPPING,
 ];
-/// These are independent of each other.
-const INDEPENDENT: [&Kind; 3] = [MEMORY_PRESSURE, ROUTE_ERRORS, SERVICE_FLAPPING];
+const FAILURES: [&Kind; 3] = [CRASH_LOOP, ROUTE_WITHOUT_BACKENDS, ROUTE_ERRORS];
+/// These spread to the services that call the affected one, or that share its node.
+const WAITING: [&Kind; 4] = [MEMORY_PRESSURE, CPU_PRESSURE, CPU_LIMIT, ROUTE_SLOW];
+/// A lack of memory gets processes killed, so it is always announced.
+const MEMORY: [&Kind; 2] = [MEMORY_PRESSURE, MEMORY_LIMIT];
 const TOGETHER: Nanos = Nanos::from_secs(300);
 
 /// Removes the alerts from `due` that another one covers. `found` has all current findings.
@@ -32,7 +40,8 @@ pub(super) fn retain_uncovered(state: &State, due: &mut Vec<Alert>, found: &[Ale
     if due.iter().all(|it| rank(it).is_none()) {
         return;
     }
-    let waiting = Vec::from_iter(found.iter().filter(|it| !is_covered(it)));
+    let may_fire = |alert: &Alert| !is_covered(alert) && !awaits_verdict(state, alert);
+    let waiting = Vec::from_iter(found.iter().filter(|it| may_fire(it)));
     due.retain(|alert| {
         let is_earlier =
             |it: &Alert| (rank(it), it.since, &it.about) < (rank(alert), alert.since, &alert.about);
@@ -51,15 +60,17 @@ fn is_about_node(alert: &Alert) -> bool {
 }
 
 fn covers(state: &State, one: &Alert, other: &Alert) -> bool {
-    let is_independent = |alert: &Alert| INDEPENDENT.iter().any(|kind| kind.id == alert.id);
-    // Memory pressure changes where tasks are placed, so it is always announced.
+    let is_among = |kinds: &[&Kind], alert: &Alert| kinds.iter().any(|kind| kind.id == alert.id);
     if rank(one).is_none()
         || rank(other).is_none()
-        || other.id == MEMORY_PRESSURE.id
-        || (is_independent(one) && is_independent(other))
+        || is_among(&MEMORY, other)
+        || (is_among(&FAILURES, other) && !is_among(&FAILURES, one))
         || (one.since - other.since).max(other.since - one.since) > TOGETHER
     {
         return false;
+    }
+    if !is_among(&WAITING, one) || !is_among(&WAITING, other) {
+        return one.about == other.about && !is_about_node(one) && !is_about_node(other);
     }
     match (is_about_node(one), is_about_node(other)) {
         (true, true) => one.about == other.about,
@@ -109,10 +120,22 @@ mod tests {
     fn one_cause_raises_one_alert() {
         let slow: Finding = (ROUTE_SLOW, "shop_web", 1000);
         let errors: Finding = (ROUTE_ERRORS, "shop_web", 1000);
+        let crashes: Finding = (CRASH_LOOP, "shop_web", 1030);
+        let no_backends: Finding = (ROUTE_WITHOUT_BACKENDS, "shop_web", 1000);
         // The other finding, whether it fires already, the one that is due, and whether that is raised.
         for (other, is_firing, due, expected) in [
             ((CPU_LIMIT, "shop_web", 990), true, slow, false),
-            ((MEMORY_LIMIT, "shop_db", 1010), false, slow, false),
+            ((CPU_LIMIT, "shop_db", 1010), false, slow, false),
+            ((MEMORY_LIMIT, "shop_web", 990), true, slow, false),
+            ((MEMORY_LIMIT, "shop_db", 990), true, slow, true),
+            ((MEMORY_LIMIT, "shop_db", 990), true, errors, true),
+            ((MEMORY_LIMIT, "shop_web", 990), true, errors, true),
+            ((ROUTE_ERRORS, "shop_db", 990), true, errors, true),
+            (errors, true, (MEMORY_LIMIT, "shop_web", 1010), true),
+            (crashes, true, errors, false),
+            (crashes, false, no_backends, false),
+            (no_backends, true, errors, false),
+            (no_backends, false, crashes, true),
             ((ROUTE_SLOW, "shop_db", 990), false, slow, false),
             ((ROUTE_SLOW, "shop_db", 1010), false, slow, true),
             ((CPU_LIMIT, "blog", 990), true, slow, true),
@@ -120,8 +143,8 @@ mod tests {
             ((CPU_PRESSURE, "elsewhere", 990), true, slow, true),
             (errors, false, slow, true),
             (errors, true, slow, false),
-            (slow, true, errors, false),
-            (slow, true, (CRASH_LOOP, "shop_web", 1000), true),
+            (slow, true, errors, true),
+            (slow, true, crashes, true),
             ((SERVICE_FLAPPING, "shop_web", 990), true, errors, true),
         ] {
             let mut state = cluster();
