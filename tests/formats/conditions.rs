@@ -36,6 +36,7 @@ fn condition_format_is_compatible_with_releases() {
         container: "main".to_owned(),
         limit,
         percent: 90,
+        has_oom_kill: limit == LimitKind::Memory,
     };
     let strain = Strain {
         slow_routes: vec![SlowRoute {

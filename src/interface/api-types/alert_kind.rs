@@ -95,7 +95,7 @@ kinds! {
     CPU_LIMIT        "cpu-limit"        Warning  0      300
         "A task has used 90% of its CPU limit, or was throttled, for most of a minute."
     MEMORY_LIMIT     "memory-limit"     Warning  0      600
-        "A task uses 90% of its memory limit, not counting the page cache."
+        "A task uses 90% of its memory limit, not counting the page cache, or had an OOM kill."
     ROLLOUT_STUCK    "rollout-stuck"    Warning  30     30
         "An update or rollback was paused because too many new tasks failed, or new tasks have missed its progress deadline."
     JOB_FAILED       "job-failed"       Warning  0      0

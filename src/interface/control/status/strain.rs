@@ -36,7 +36,8 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
             }
         }
     }
-    for findings in strained.values() {
+    for findings in strained.values_mut() {
+        findings.sort_by_key(|(_, it)| !it.has_oom_kill);
         describe_limit(state, findings, report);
     }
     if !slow.is_empty() {
@@ -81,10 +82,15 @@ fn describe_limit(state: &State, findings: &[(&Task, &StrainedTask)], report: &m
         0 => String::new(),
         count => format!(" (and {count} more)"),
     };
-    let what = format!(
-        "service {name} {state_words}: {container}task {name}.{}{more} uses {}% or more of its {limit}",
-        task.slot, finding.percent
-    );
+    let subject = format!("{container}task {name}.{}", task.slot);
+    let what = if finding.has_oom_kill {
+        format!("service {name} has run out of memory: the kernel killed a process in {subject}")
+    } else {
+        format!(
+            "service {name} {state_words}: {subject}{more} uses {}% or more of its {limit}",
+            finding.percent
+        )
+    };
     let next = format!("swarmr service stats {name} --since 24h shows the trend; {remedy}");
     report.problem(kind, (name, None), what, next);
 }

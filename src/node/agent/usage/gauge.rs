@@ -139,13 +139,17 @@ impl Gauge {
         *self.throttled_members.get(position)?
     }
 
+    /// Returns the counters of one of a task's containers at the last sample.
+    pub(super) fn counters_of(&self, container: &str) -> Option<Counters> {
+        if self.members.is_empty() {
+            return Some(self.last?.1);
+        }
+        Some(self.members.iter().find(|it| it.0 == container)?.2)
+    }
+
     /// Returns the memory of one of a task's containers that the kernel cannot drop like page cache.
     pub(super) fn unreclaimable_bytes_of(&self, container: &str) -> Option<u64> {
-        let counters = if self.members.is_empty() {
-            self.last?.1
-        } else {
-            self.members.iter().find(|it| it.0 == container)?.2
-        };
+        let counters = self.counters_of(container)?;
         let shared = counters.shmem_bytes.unwrap_or(0);
         Some(counters.rss_bytes?.saturating_add(shared))
     }

@@ -15,6 +15,8 @@ use super::gauge::Gauge;
 /// The numbers of samples over which the rules look. Memory cannot wait, because the kernel kills.
 const CPU_SAMPLES: u32 = 12;
 const MEMORY_SAMPLES: u32 = 2;
+/// An OOM kill is reported for five minutes, because the memory that it frees hides a leak.
+const KILL_SAMPLES: u32 = 60;
 /// A node's description has a size limit.
 const FINDINGS_MAX: usize = 50;
 /// A container that is throttled this often waits, even if its average is well below its limit.
@@ -43,6 +45,29 @@ impl Persistence {
     }
 }
 
+/// The OOM kills in one container. Those before its first sample may be of any age, and do not count.
+#[derive(Debug, Clone, Copy, Default)]
+struct Kills {
+    total: Option<u64>,
+    /// The number of samples for which the last one is still reported.
+    samples_left: u32,
+}
+
+impl Kills {
+    fn add(&mut self, total: Option<u64>) {
+        self.samples_left = if self.total.is_some() && total > self.total {
+            KILL_SAMPLES
+        } else {
+            self.samples_left.saturating_sub(1)
+        };
+        self.total = total.or(self.total);
+    }
+
+    const fn are_recent(&self) -> bool {
+        self.samples_left > 0
+    }
+}
+
 /// One limit of one container.
 #[derive(Debug)]
 struct Watch {
@@ -50,6 +75,7 @@ struct Watch {
     /// In cores or bytes.
     threshold: f64,
     persistence: Persistence,
+    kills: Kills,
 }
 
 #[derive(Debug, Default)]
@@ -84,6 +110,7 @@ impl LimitWatch {
             for old in before.remove(&task.id).unwrap_or_default() {
                 if let Some(same) = watches.iter_mut().find(|it| it.finding == old.finding) {
                     same.persistence = old.persistence;
+                    same.kills = old.kills;
                 }
             }
             if !watches.is_empty() {
@@ -99,6 +126,8 @@ impl LimitWatch {
             let (used, samples) = match watch.finding.limit {
                 LimitKind::Cpu => (gauge.cores_of(container), CPU_SAMPLES),
                 LimitKind::Memory => {
+                    let counters = gauge.counters_of(container);
+                    watch.kills.add(counters.and_then(|it| it.oom_kills));
                     let bytes = gauge.unreclaimable_bytes_of(container);
                     (bytes.map(|it| it as f64), MEMORY_SAMPLES)
                 }
@@ -125,8 +154,13 @@ impl LimitWatch {
 
     pub(super) fn findings(&self, is_running: impl Fn(TaskId) -> bool) -> Vec<StrainedTask> {
         let watches = self.tasks.values().flatten();
-        let holding = watches.filter(|it| it.persistence.holds && is_running(it.finding.task));
-        let findings = holding.map(|it| it.finding.clone());
+        let holding = watches.filter(|it| {
+            (it.persistence.holds || it.kills.are_recent()) && is_running(it.finding.task)
+        });
+        let findings = holding.map(|it| StrainedTask {
+            has_oom_kill: it.kills.are_recent(),
+            ..it.finding.clone()
+        });
         findings.take(FINDINGS_MAX).collect()
     }
 }
@@ -159,9 +193,11 @@ fn watches(task: TaskId, assigned: &AssignedSpec) -> Vec<Watch> {
                         container: container.name.to_owned(),
                         limit,
                         percent,
+                        has_oom_kill: false,
                     },
                     threshold: amount * f64::from(percent) / 100.0,
                     persistence: Persistence::default(),
+                    kills: Kills::default(),
                 });
             }
         }
@@ -196,6 +232,28 @@ mod tests {
         periods: u64,
         samples: impl Iterator<Item = (u64, u64)>,
     ) -> Vec<LimitKind> {
+        let mut cpu_ns = 0;
+        let counters = (0_u64..).zip(samples).map(|(window, (percent, bytes))| {
+            cpu_ns += percent * 50_000_000;
+            Counters {
+                cpu_ns: Some(cpu_ns),
+                throttled_periods: Some(periods * window),
+                memory_bytes: Some(1000),
+                rss_bytes: Some(bytes - 100),
+                shmem_bytes: Some(100),
+                ..Counters::default()
+            }
+        });
+        let found = findings_after_each(alerts, counters).into_iter().flatten();
+        let mut reached = Vec::from_iter(found.map(|it| it.limit));
+        reached.dedup();
+        reached
+    }
+
+    fn findings_after_each(
+        alerts: Value,
+        samples: impl Iterator<Item = Counters>,
+    ) -> Vec<Vec<StrainedTask>> {
         let mut assignment = crate::network::desired::tests::assignment();
         assignment.tasks.truncate(1);
         let task = assignment.tasks[0].clone();
@@ -215,27 +273,33 @@ mod tests {
         let mut watch = LimitWatch::default();
         let mut gauge = Gauge::default();
         let start = Instant::now();
-        let mut cpu_ns = 0;
-        let mut reached = Vec::new();
-        for (window, (percent, bytes)) in (0_u32..).zip(samples) {
-            cpu_ns += percent * 50_000_000;
-            let counters = Counters {
-                cpu_ns: Some(cpu_ns),
-                throttled_periods: Some(periods * u64::from(window)),
-                memory_bytes: Some(1000),
-                rss_bytes: Some(bytes - 100),
-                shmem_bytes: Some(100),
-                ..Counters::default()
-            };
+        let mut found = Vec::new();
+        for (window, counters) in (0_u32..).zip(samples) {
             let at = start + WINDOW * window;
             gauge.read(window.into(), at, counters, &Usage::default());
             // A new assignment must not make it forget.
             watch.follow(&assignment);
             watch.observe_task(task.id, &gauge);
-            reached.extend(watch.findings(|_| true).iter().map(|it| it.limit));
+            found.push(watch.findings(|_| true));
         }
-        reached.dedup();
-        reached
+        found
+    }
+
+    #[test]
+    fn a_new_oom_kill_is_reported_at_once_and_for_five_minutes() {
+        let totals = [3, 3].into_iter().chain([4; 70]);
+        let samples = totals.map(|total| Counters {
+            oom_kills: Some(total),
+            rss_bytes: Some(100),
+            ..Counters::default()
+        });
+        for (window, found) in findings_after_each(Value::Null, samples).iter().enumerate() {
+            let found = Vec::from_iter(found.iter().map(|it| (it.limit, it.has_oom_kill)));
+            let expected = (2..62)
+                .contains(&window)
+                .then_some((LimitKind::Memory, true));
+            assert_eq!(found, Vec::from_iter(expected), "{window}");
+        }
     }
 
     #[test]

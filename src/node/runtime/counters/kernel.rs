@@ -184,6 +184,7 @@ fn read_cgroup_v2(folder: &Path, network: Counters) -> Counters {
     Counters {
         cpu_ns: parse::named(&cpu, "usage_usec").map(|us| us.saturating_mul(1_000)),
         throttled_periods: parse::named(&cpu, "nr_throttled"),
+        oom_kills: file("memory.events").and_then(|text| parse::named(&text, "oom_kill")),
         processes: file("pids.current").and_then(|text| parse::number(&text)),
         read_bytes: disks.map(|(read, _)| read),
         written_bytes: disks.map(|(_, written)| written),
@@ -198,6 +199,8 @@ fn read_cgroup_v1(file: impl Fn(&str, &str) -> Option<String>, network: Counters
     let disks = disks.map(|text| parse::disks(&text));
     Counters {
         cpu_ns: number("cpuacct", "cpuacct.usage"),
+        oom_kills: file("memory", "memory.oom_control")
+            .and_then(|text| parse::named(&text, "oom_kill")),
         processes: number("pids", "pids.current"),
         read_bytes: disks.map(|(read, _)| read),
         written_bytes: disks.map(|(_, written)| written),
@@ -296,6 +299,7 @@ mod tests {
             rss_bytes: Some(600),
             shmem_bytes: Some(50),
             cache_bytes: Some(400),
+            oom_kills: Some(7),
             processes: Some(4),
             received_bytes: Some(100),
             sent_bytes: Some(50),
@@ -310,6 +314,10 @@ mod tests {
     fn container_counters_are_read_from_cgroup_v2() {
         let group = [
             ("proc/42/cgroup", "0::/system.slice/docker-ID.scope\n"),
+            (
+                "sys/fs/cgroup/system.slice/docker-ID.scope/memory.events",
+                "max 90\noom 8\noom_kill 7\n",
+            ),
             (
                 "sys/fs/cgroup/system.slice/docker-ID.scope/cpu.stat",
                 "usage_usec 5000\nuser_usec 1\nnr_throttled 2\n",
@@ -364,6 +372,10 @@ mod tests {
                 "8:0 Read 11\n8:0 Write 12\n8:0 Total 23\nTotal 23\n",
             ),
             ("sys/fs/cgroup/pids/docker/ID/pids.current", "4\n"),
+            (
+                "sys/fs/cgroup/memory/docker/ID/memory.oom_control",
+                "oom_kill_disable 0\nunder_oom 0\noom_kill 7\n",
+            ),
         ];
         let (_root, kernel) = kernel(&[&group[..], &NETWORK].concat());
         assert_eq!(kernel.container(&container(&id())), Some(expected()));

@@ -27,6 +27,8 @@ pub struct Counters {
     pub shmem_bytes: Option<u64>,
     /// Current page cache.
     pub cache_bytes: Option<u64>,
+    /// The processes that the kernel has killed for lack of memory.
+    pub oom_kills: Option<u64>,
     /// Current number of processes.
     pub processes: Option<u64>,
     pub received_bytes: Option<u64>,

@@ -142,6 +142,7 @@ impl FakeContainer {
             rss_bytes: Some(MEMORY_BYTES),
             shmem_bytes: Some(0),
             cache_bytes: Some(0),
+            oom_kills: Some(0),
             processes: Some(1),
             received_bytes: Some(0),
             sent_bytes: Some(0),

@@ -28,6 +28,8 @@ pub struct StrainedTask {
     pub container: String,
     pub limit: LimitKind,
     pub percent: u8,
+    /// Whether the kernel has lately killed one of its processes. It may use less than `percent` by now.
+    pub has_oom_kill: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
