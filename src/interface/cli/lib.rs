@@ -315,7 +315,7 @@ async fn dispatch(
         Command::Registry { command } => registry::run(context, command).await,
         Command::Webhook { command } => webhook::run(context, command).await,
         Command::Client { command } => client::run(context, command).await,
-        Command::Kubeconfig(args) => client::kubeconfig::run(context, args).await,
+        Command::Kubeconfig(args) => client::kubeconfig::run(context, global, args).await,
         Command::Config { command } => file::run(context, file::Kind::Config, command).await,
         Command::Secret { command } => file::run(context, file::Kind::Secret, command).await,
         Command::Import(args) => import::run(context, *args).await,

@@ -67,6 +67,26 @@ fn check(host: &Host, modules: &str) -> Result<()> {
     sh(&format!("! {CLI} oidc rm"))?;
     sh("swarmr audit --by oidc:alice@example.com | grep 'network create'")?;
 
+    sh("swarmr update --kubernetes-port 6443")?;
+    sh(&format!("{CLI} kubeconfig -o - >kube.json"))?;
+    sh(&format!(
+        "{CLI} kubeconfig --expires 90d -o - 2>&1 | grep 'your session'"
+    ))?;
+    let config: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("kube.json"))?)?;
+    let text = |pointer: &str| {
+        config
+            .pointer(pointer)
+            .and_then(serde_json::Value::as_str)
+            .unwrap_or_default()
+    };
+    let kubectl = format!(
+        "curl -skf --noproxy '*' --cert {} --key {} {}/api/v1/namespaces/default/pods",
+        text("/users/0/user/client-certificate"),
+        text("/users/0/user/client-key"),
+        text("/clusters/0/cluster/server"),
+    );
+    wait_for(&kubectl)?;
+
     // Both outlive their first confirmations.
     launch("events", &format!("{CLI} events; touch cut"))?;
     let deadlines = || sh("swarmr oidc inspect | grep ConfirmedUntil");
@@ -86,6 +106,7 @@ fn check(host: &Host, modules: &str) -> Result<()> {
     fs::remove_file(folder.join("alice"))?;
     fs::write(folder.join("bob"), "sales")?;
     wait_for("test -e cut")?;
+    sh(&format!("! {kubectl}"))?;
     sh(&format!("{CLI} node ls 2>&1 | grep 'swarmr login'"))?;
     wait_for("test $(swarmr audit --by oidc | grep -c 'session revoke') = 2")?;
     let page = browse("bob", &overview)?;

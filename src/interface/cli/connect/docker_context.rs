@@ -102,6 +102,15 @@ pub(crate) fn store_login(
     Ok(name)
 }
 
+/// Returns whether [`store_login`] made the context.
+pub(super) fn is_login(name: &str) -> bool {
+    let directory = docker_config_dir()
+        .join("contexts/meta")
+        .join(context_id(name));
+    let found = read_json(&directory.join("meta.json")).ok().flatten();
+    found.is_some_and(|it| it["Metadata"]["Description"] == LOGIN_DESCRIPTION)
+}
+
 /// Says how to use the new context of a cluster on other hosts.
 pub(crate) fn explain_selection(context: &Context, name: &str) {
     let is_chosen = ["SWARMR_HOST", "SWARMR_CONTEXT", "SWARMR_SOCKET"]

@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use swarmr_client::{Client, Identity, SshAddress};
 
 use super::credentials::Credentials;
+use super::docker_context::is_login;
 use super::known_managers::KnownManagers;
 use super::options::Global;
 use crate::output::escape_controls;
@@ -136,6 +137,18 @@ struct Endpoint {
 /// The name of the directories in which Docker's client stores a context.
 pub(crate) fn context_id(name: &str) -> String {
     hex::encode(Sha256::digest(name.as_bytes()))
+}
+
+/// Returns the certificate directory of the selected context, if `swarmr login` has created that.
+pub(crate) fn login_directory(global: &Global) -> Result<Option<PathBuf>, Failure> {
+    let Some(name) = global.context.as_deref().filter(|it| is_login(it)) else {
+        return Ok(None);
+    };
+    let (_, directory) = read_docker_context(name)?;
+    let absolute = std::path::absolute(directory);
+    absolute
+        .map(Some)
+        .map_err(|error| Failure::error(format!("context {name}: {error}")))
 }
 
 /// Reads a Docker context. Returns its endpoint and its certificate directory.

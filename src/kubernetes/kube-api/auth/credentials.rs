@@ -64,7 +64,7 @@ impl Credentials {
             Self::Certificate(id) => match state.client(*id).filter(|it| it.expires_at > now) {
                 Some(client) => Ok(Identity::of_client(client.clone())),
                 None => Err(unauthorized(
-                    "this certificate is no longer valid: ask an admin for a new one (swarmr client create)",
+                    "this certificate is no longer valid: sign in again (swarmr login), or ask an admin for a new one (swarmr client create)",
                 )),
             },
             Self::Token(token, key) => {

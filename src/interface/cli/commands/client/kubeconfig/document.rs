@@ -1,5 +1,7 @@
 //! The content of a kubeconfig file, and how a cluster is merged into it.
 
+use std::path::Path;
+
 use anyhow::{anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -96,6 +98,18 @@ impl Kubeconfig {
         {
             context["namespace"] = first.as_str().into();
         }
+    }
+
+    /// Has `context` use the files of a sign-in, which the next sign-in replaces.
+    pub(crate) fn use_login(&mut self, context: &str, server: &Server, directory: &Path) {
+        // No client's name can be this one.
+        let user = format!("oidc:login@{}", server.name);
+        let file = |name: &str| directory.join(name).display().to_string();
+        *self.settings("users", &user) = json!({
+            "client-certificate": file("cert.pem"),
+            "client-key": file("key.pem"),
+        });
+        self.settings("contexts", context)["user"] = user.into();
     }
 
     fn entry(&self, list: &str, name: &str) -> Option<&Value> {
@@ -211,6 +225,18 @@ contexts:
         let mut config = Kubeconfig::default();
         config.merge("swarmr", &server("ca"), Some(&client(&["team"])));
         assert_eq!(config.0["contexts"][0]["context"]["namespace"], "team");
+    }
+
+    #[test]
+    fn a_sign_in_replaces_the_client_of_a_context() {
+        let mut config = Kubeconfig::default();
+        config.merge("swarmr", &server("ca"), Some(&client(&[])));
+        config.use_login("swarmr", &server("ca"), Path::new("/tls"));
+        let user = config.0["contexts"][0]["context"]["user"].as_str().unwrap();
+        assert_eq!(
+            config.entry("users", user).unwrap()["user"],
+            json!({"client-certificate": "/tls/cert.pem", "client-key": "/tls/key.pem"})
+        );
     }
 
     #[test]

@@ -22,6 +22,8 @@ use self::file::KubeconfigFile;
 use super::{RoleArg, lifetime, with_port};
 use crate::commands::grants::GrantFlags;
 use crate::connect::context::Context;
+use crate::connect::endpoint::login_directory;
+use crate::connect::options::Global;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};
 
@@ -60,7 +62,11 @@ pub(crate) struct KubeconfigArgs {
     output: Option<PathBuf>,
 }
 
-pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), Failure> {
+pub(crate) async fn run(
+    context: &Context,
+    global: &Global,
+    args: KubeconfigArgs,
+) -> Result<(), Failure> {
     if let Some(problem) = args.client.as_deref().and_then(validate_client_name) {
         return Err(Failure::usage(problem.to_string()));
     }
@@ -68,6 +74,12 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
         return Err(Failure::usage("--name must not be empty"));
     }
     let (role, namespaces) = args.grants.roles(args.role)?;
+    let wants_client = args.client.is_some() || role.is_some() || args.expires.is_some();
+    let login = login_directory(global)?.filter(|_| args.client.is_none());
+    if login.is_some() && wants_client {
+        return Err(Failure::usage("with single sign-on, kubectl has the roles and the lifetime of your session")
+            .next("Omit --role, --grant and --expires, or add --client NAME for a client that outlasts the session."));
+    }
     let (file, mut config) = match args.output {
         Some(path) if path.as_os_str() == "-" => (None, Kubeconfig::default()),
         chosen => KubeconfigFile::open(chosen).map(|(file, config)| (Some(file), config))?,
@@ -75,9 +87,9 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
     let swarm = enable(context, args.port).await?;
     let server = server(context, &swarm, args.address.as_deref()).await?;
 
-    let wants_client = args.client.is_some() || role.is_some() || args.expires.is_some();
     let reusable = config.client_of(&args.name, &server);
     let created = match reusable.filter(|_| !wants_client) {
+        _ if login.is_some() => None,
         Some(name) if is_client_fresh(context, name).await? => None,
         _ => {
             let generated = || format!("kubectl-{:08x}", rand::random::<u32>());
@@ -94,6 +106,10 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
     };
     let previous = config.current_context().map(str::to_owned);
     config.merge(&args.name, &server, created.as_ref());
+    if let Some(directory) = &login {
+        config.use_login(&args.name, &server, directory);
+        context.say("kubectl shares your session. When that ends, run \"swarmr login\" again.");
+    }
     match file {
         None => context.print(&SafeText::exact(config.to_json()))?,
         Some(file) => {
