@@ -108,6 +108,14 @@ impl Client {
         }
     }
 
+    /// Like [`Self::ssh_address`], but that of the other manager if one has answered instead.
+    pub fn reached_ssh_address(&self) -> Option<&SshAddress> {
+        match &self.transport {
+            Transport::Ssh(ssh) => Some(ssh.reached_address()),
+            _ => None,
+        }
+    }
+
     /// Returns whether the client authenticates to a manager with a certificate.
     pub const fn uses_certificate(&self) -> bool {
         matches!(self.transport, Transport::Manager(_))

@@ -37,7 +37,7 @@ pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> 
     for link in &response.links {
         context.print(&format!("{link}\n"))?;
     }
-    context.say(&advice(&response, context.client.ssh_address()));
+    context.say(&advice(&response, context.client.reached_ssh_address()));
     Ok(())
 }
 

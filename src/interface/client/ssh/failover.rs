@@ -26,14 +26,15 @@ pub struct SshManager {
     pub node_id: String,
 }
 
-/// Returns a session, and whether it is with one of `others`. If none works, the outcome is that of `own`.
+/// Returns a session, and the position of its host, where `own` is 0 and `others` follow.
+/// If none works, the outcome is that of `own`.
 pub(super) async fn log_in(
     own: &SshAddress,
     others: &[SshManager],
     show: fn(&str),
-) -> Result<(Session, bool), LoginError> {
+) -> Result<(Session, usize), LoginError> {
     if others.is_empty() {
-        return Ok((Session::log_in(own, None, show).await?, false));
+        return Ok((Session::log_in(own, None, show).await?, 0));
     }
     let began = Instant::now();
     let first = Session::log_in(own, Some(RESPONSE_DEADLINE), show).await;
@@ -41,9 +42,9 @@ pub(super) async fn log_in(
     if let Ok(session) = &first
         && get(session, "/_ping").await.is_some()
     {
-        return first.map(|session| (session, false));
+        return first.map(|session| (session, 0));
     }
-    for other in others {
+    for (position, other) in (1..).zip(others) {
         show(&format!(
             "Cannot reach swarmr on {}; trying the manager {}.",
             own.host(),
@@ -55,14 +56,14 @@ pub(super) async fn log_in(
         };
         // On this computer's network, a private address may belong to a node of another cluster.
         if manager_id(&session).await.as_ref() == Some(&other.node_id) {
-            return Ok((session, true));
+            return Ok((session, position));
         }
     }
     match first {
         Err(LoginError::Exited(_)) if may_be_slow => Session::log_in(own, None, show).await,
         first => first,
     }
-    .map(|session| (session, false))
+    .map(|session| (session, 0))
 }
 
 async fn manager_id(session: &Session) -> Option<String> {

@@ -13,7 +13,7 @@ mod relay;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use swarmr_io::pipe::Pipe;
@@ -34,7 +34,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(crate) struct Ssh {
     pub(crate) address: SshAddress,
     others: Vec<SshManager>,
-    uses_fallback: AtomicBool,
+    /// The host of the last login: 0 for `address`, and from 1 on for `others`.
+    position: AtomicUsize,
     show: fn(&str),
     state: Mutex<State>,
 }
@@ -51,7 +52,7 @@ impl Ssh {
         Self {
             address,
             others: Vec::new(),
-            uses_fallback: AtomicBool::new(false),
+            position: AtomicUsize::new(0),
             show,
             state: Mutex::new(State::New),
         }
@@ -66,7 +67,14 @@ impl Ssh {
     }
 
     pub(crate) fn uses_fallback(&self) -> bool {
-        self.uses_fallback.load(Ordering::Relaxed)
+        self.position.load(Ordering::Relaxed) != 0
+    }
+
+    pub(crate) fn reached_address(&self) -> &SshAddress {
+        match self.position.load(Ordering::Relaxed) {
+            0 => &self.address,
+            position => &self.others[position - 1].address,
+        }
     }
 
     pub(crate) async fn is_logged_in(&self) -> bool {
@@ -121,8 +129,8 @@ impl Ssh {
         }
         // Boxed, so that the future of every request does not grow by this one.
         match Box::pin(failover::log_in(&self.address, &self.others, self.show)).await {
-            Ok((session, is_fallback)) => {
-                self.uses_fallback.store(is_fallback, Ordering::Relaxed);
+            Ok((session, position)) => {
+                self.position.store(position, Ordering::Relaxed);
                 let channel = session.channel.clone();
                 *state = State::LoggedIn(Box::new(session));
                 Ok(channel)
