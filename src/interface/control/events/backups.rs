@@ -5,6 +5,7 @@ use swarmr_spec::service::Labels;
 use swarmr_state::State;
 
 use super::changes::{BACKUP, new_event};
+use super::conceal::conceal;
 
 pub(super) fn between(previous: &State, state: &State) -> Vec<Event> {
     let events = state
@@ -17,7 +18,10 @@ pub(super) fn between(previous: &State, state: &State) -> Vec<Event> {
             let action = if backup.completed_run > before.map_or(0, |it| it.completed_run) {
                 "finish"
             } else if backup.failed_run > before.map_or(0, |it| it.failed_run) {
-                attributes.insert("error".to_owned(), backup.error.clone()?);
+                let users = state.volume_users(&record.name);
+                let specs = Vec::from_iter(users.iter().map(|(service, _)| &*service.spec));
+                let error = conceal(backup.error.as_ref()?, &specs, state);
+                attributes.insert("error".to_owned(), error);
                 "fail"
             } else {
                 return None;

@@ -8,6 +8,7 @@ use swarmr_state::objects::task::{ContainerReport, TaskState};
 use swarmr_state::{Difference, Named as _, State, Task};
 
 use super::changes::{Batch, TASK, add_if_changed, new_event};
+use super::conceal::conceal;
 
 /// The attribute with the name of the service for which a task was preempted.
 pub(super) const PREEMPTED_BY: &str = "preemptedBy";
@@ -142,7 +143,10 @@ fn attributes(change: TaskChange<'_>, task: &Task, state: &State) -> Labels {
             {
                 set("exitCode", container.exit_code.to_string());
             }
-            set("error", status.err.to_string());
+            if !status.err.is_empty() {
+                let spec = state.spec_of(task).map(|it| &**it);
+                set("error", conceal(&status.err, spec.as_slice(), state));
+            }
             let before = match change {
                 TaskChange::Update(before) => word(&before),
                 _ => String::new(),
