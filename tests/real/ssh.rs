@@ -81,6 +81,12 @@ fn next_manager(hosts: &Hosts) -> Result<()> {
     };
     first.kill_daemon()?;
     check("without-daemon")?;
+    let ui = client.sh("swarmr --context prod ui")?;
+    let tunnel = ui.stderr.lines().find(|it| it.contains("ssh -N -L"));
+    ensure!(
+        tunnel.is_some_and(|it| !it.ends_with(&format!(" {address}"))),
+        "{ui}"
+    );
     for command in [
         "--context prod leave --force",
         "--context prod node update --availability drain self",

@@ -47,7 +47,13 @@ fn audience(event: &Event, state: &State) -> Vec<&'static str> {
 fn with_task() -> (State, TaskId) {
     let mut state = cluster();
     apply(&mut state, namespace("team"));
-    let create = create_service(&state, "team_web", &[]);
+    let mut create = create_service(&state, "team_web", &[]);
+    if let Op::CreateService { spec, .. } = &mut create {
+        spec.task_template
+            .container_spec
+            .env
+            .push("KEY=hunter2".to_owned());
+    }
     apply(&mut state, create);
     let ready = NodeObservation {
         node: NODE,
@@ -132,6 +138,25 @@ fn readiness_and_restarts_in_place_are_events() {
             assert_eq!(audience(restart, &state), ["team"]);
         }
     }
+}
+
+#[test]
+fn the_error_of_a_task_is_masked() {
+    let (mut state, task) = with_task();
+    let failed = TaskReport {
+        node: NODE,
+        task,
+        state: TaskState::Failed,
+        at: at(0),
+        message: String::new(),
+        err: "wrong key hunter2".to_owned(),
+        container: None,
+    };
+    let events = step(&mut state, Op::Report(vec![failed]));
+    let error = events
+        .iter()
+        .find_map(|it| it.actor.attributes.get("error"));
+    assert_eq!(error.unwrap(), "wrong key <redacted>");
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn describe_errors(routes: &[AssignedRoute], failing: &[&FailingRoute], report: 
             route.host, route.path, route.percent
         );
         let next = format!(
-            "check that {name} listens on the route's port; {} shows the failing paths and the logs",
+            "{} shows the failing paths, the releases and the logs",
             stats_command(&route.host, &route.path)
         );
         report.problem(ROUTE_ERRORS, (name, None), what, next);
