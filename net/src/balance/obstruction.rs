@@ -12,6 +12,8 @@ use crate::host_firewall::{
     FIREWALLD_TABLE, Hook, HostFirewall, Interface, Packet, Port, firewalld_command,
 };
 
+const FORWARDED: &str = "traffic to and from containers";
+
 /// A chain that drops traffic of swarmr's bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
@@ -22,6 +24,14 @@ pub struct Obstruction {
     pub chain: String,
     what: &'static str,
     command: String,
+}
+
+impl Obstruction {
+    /// Returns whether a node's `fault` is the text of an obstruction of forwarded traffic.
+    pub fn is_of_forwarding(fault: &str) -> bool {
+        let what = fault.strip_prefix("the host's firewall drops ");
+        what.is_some_and(|it| it.starts_with(FORWARDED))
+    }
 }
 
 /// Finds the chains that block `bridges`.
@@ -78,7 +88,7 @@ fn describe(table: String, chain: String, hook: Hook, bridge: &str) -> Obstructi
     };
     let what = match hook {
         Hook::Input => "DNS traffic from containers",
-        Hook::Forward => "traffic to and from containers",
+        Hook::Forward => FORWARDED,
     };
     Obstruction {
         table,
@@ -121,6 +131,14 @@ mod tests {
                 rule("oifname")
             )]
         );
+    }
+
+    #[test]
+    fn an_obstruction_of_forwarding_is_recognised_by_its_text() {
+        for hook in ["input", "forward"] {
+            let fault = &obstructions(hook, "")[0];
+            assert_eq!(Obstruction::is_of_forwarding(fault), hook == "forward");
+        }
     }
 
     #[test]

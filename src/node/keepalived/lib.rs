@@ -3,10 +3,12 @@
 //!
 //! The process outlives the daemon, so all that is known about it is in one directory, where a later
 //! daemon or `swarmr uninstall` finds it. `config` writes its configuration, `witness` notices an
-//! address with two holders, and `neighbours` one that another machine has.
+//! address with two holders, `rivals` one that a cut-off node should give up, and `neighbours` one that
+//! another machine has.
 
 mod config;
 mod neighbours;
+mod rivals;
 mod witness;
 
 use std::ffi::OsStr;
@@ -26,6 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub use config::Instance;
 pub use neighbours::find_neighbour;
+pub use rivals::Rivals;
 pub use witness::Witness;
 
 /// The age that a process needs before it may be reloaded. Versions 2.2.8 to 2.3.1 ignore all

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_keepalived::{
-    Claim, Instance, Keepalived, KeepalivedError, Presence, Priority, RELOAD_AFTER, Witness,
-    is_local,
+    Claim, Instance, Keepalived, KeepalivedError, Presence, Priority, RELOAD_AFTER, Rivals,
+    Witness, is_local,
 };
 use swarmr_net::datapath::lacks_default_route;
 use swarmr_proxy::Readiness;
@@ -64,6 +64,7 @@ pub(crate) struct FloatingIps {
     release_mark: u64,
     presence: Option<Presence>,
     witness: Witness,
+    rivals: Rivals,
 }
 
 impl FloatingIps {
@@ -92,6 +93,7 @@ impl FloatingIps {
             release_mark: 0,
             presence: None,
             witness: Witness::default(),
+            rivals: Rivals::default(),
         }
     }
 
@@ -126,6 +128,12 @@ impl FloatingIps {
         if verdict.score.is_stranded {
             let gossip = self.gossip.borrow().clone();
             instances.retain(|it| !has_lost_candidate(assigned, it.address, &gossip));
+        }
+        if verdict.score.has_lost_most {
+            self.rivals
+                .retain_undisputed(&mut instances, &held(assigned));
+        } else {
+            self.rivals = Rivals::default();
         }
         let priority = priority(verdict);
         let claim = Claim {
@@ -172,6 +180,7 @@ impl FloatingIps {
         self.commands.clear();
         self.held_since.clear();
         self.witness = Witness::default();
+        self.rivals = Rivals::default();
         self.applied = None;
         self.error = None;
         let error = self.keepalived.remove().await.err();

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use swarmr_net::balance::Obstruction;
 use swarmr_net::probe::{DISCARD_PORT, Echo};
 use swarmr_proxy::process::Status;
 use swarmr_spec::{NetworkId, NodeId};
@@ -112,6 +113,8 @@ pub(crate) struct ReadinessMonitor {
     /// Cleared by a reboot.
     directory: Option<PathBuf>,
     has_started: bool,
+    /// Whether the host's firewall drops forwarded traffic, which no probe from the host shows.
+    drops_forwarding: bool,
     /// The time since the last session in which a majority of the managers has gossiped. A lost
     /// quorum thus changes no score, and moves no address.
     without_leader: Duration,
@@ -139,6 +142,7 @@ impl ReadinessMonitor {
             proxy: tracker.proxy.clone(),
             directory: directory.map(Path::to_owned),
             has_started: directory.is_some_and(|it| it.join(STARTED_FILE).exists()),
+            drops_forwarding: false,
             without_leader: Duration::ZERO,
             has_session: watch::Sender::new(false),
             absent_daemons: watch::Sender::default(),
@@ -158,6 +162,7 @@ impl ReadinessMonitor {
         let mut has_session = self.has_session.subscribe();
         let mut absent_daemons = self.absent_daemons.subscribe();
         let mut is_shutting_down = self.is_shutting_down.subscribe();
+        let mut described = description.subscribe();
         let mut was_doubtful = false;
         loop {
             let began_at = Instant::now();
@@ -169,6 +174,7 @@ impl ReadinessMonitor {
                     Err(_) => return,
                 }
             };
+            self.drops_forwarding = drops_forwarding(&described.borrow_and_update());
             let absent = absent_daemons.borrow_and_update().clone();
             let is_connected = *has_session.borrow_and_update();
             let awaits_leader = !is_connected && findings.dependencies.has_managers(&absent);
@@ -198,6 +204,7 @@ impl ReadinessMonitor {
                 Ok(()) = has_session.changed() => {}
                 Ok(()) = absent_daemons.changed() => {}
                 Ok(()) = is_shutting_down.changed() => {}
+                Ok(()) = described.changed() => {}
                 () = sleep(PROBE_INTERVAL), if was_doubtful || awaits_leader => {}
                 else => return,
             }
@@ -217,7 +224,10 @@ impl ReadinessMonitor {
         let dependencies = &findings.dependencies;
         let nodes = u32::try_from(dependencies.members).unwrap_or(u32::MAX);
         let is_outdated = self.without_leader >= OUTDATED_AFTER + OUTDATED_AFTER_PER_NODE * nodes;
-        let score = dependencies.score(absent, probes, is_outdated);
+        let mut score = dependencies.score(absent, probes, is_outdated);
+        if self.drops_forwarding {
+            score = score.without_forwarding();
+        }
         // The leader's count covers a readiness port that admits only the load balancer.
         let are_enough_ready = findings.are_enough_ready
             && *self.has_session.borrow()
@@ -278,6 +288,11 @@ impl ReadinessMonitor {
         }
         self.verdict.send_replace(verdict);
     }
+}
+
+fn drops_forwarding(description: &NodeDescription) -> bool {
+    let mut faults = description.condition.network_faults.iter();
+    faults.any(|it| Obstruction::is_of_forwarding(it))
 }
 
 /// Reports what the leader counts. Nodes of 0.3.0 compare themselves only through those counts.
@@ -382,6 +397,24 @@ mod tests {
         assert_eq!(start().0.verdict.borrow().phase, Phase::Serving);
         monitor.set_started(false);
         assert_eq!(start().0.verdict.borrow().phase, Phase::Starting);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_firewall_that_drops_forwarded_traffic_adds_two_points() {
+        let (monitor, submitter, _tracker) = monitor(None);
+        monitor.has_session.send_replace(true);
+        let verdict = monitor.verdict.subscribe();
+        let found = Arc::new(findings(true));
+        submitter.findings.send_replace(Some(found));
+        let description = watch::Sender::new(NodeDescription::default());
+        let running = tokio::spawn(monitor.run(description.clone()));
+        for (what, points) in [("traffic to and", 2), ("DNS traffic", 0)] {
+            let fault = format!("the host's firewall drops {what} from containers");
+            description.send_modify(|it| it.condition.network_faults = vec![fault]);
+            sleep(PROBE_INTERVAL).await;
+            assert_eq!(verdict.borrow().score.points, points);
+        }
+        running.abort();
     }
 
     #[tokio::test(start_paused = true)]

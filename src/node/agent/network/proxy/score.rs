@@ -1,8 +1,9 @@
 //! This node's fault score, by which readiness and floating IP addresses compare it with the others.
 //! Pure.
 //!
-//! A service that has serving tasks, and none within reach, adds two points. Being out of touch with
-//! the cluster adds one. What the leader knows to be down adds nothing, because all nodes lack it.
+//! A service that has serving tasks, and none within reach, adds two points, and so does a firewall
+//! that drops forwarded traffic. Being out of touch with the cluster adds one.
+//! What the leader knows to be down adds nothing, because all nodes lack it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +32,18 @@ pub(crate) struct Score {
     /// Whether it serves no route or published port, while the half or more of the nodes that it has
     /// lost may do so.
     pub(crate) is_stranded: bool,
+    /// Whether more than half of the nodes are out of reach. They may be down.
+    pub(crate) has_lost_most: bool,
+}
+
+impl Score {
+    /// Adds the points of a host whose firewall drops forwarded traffic.
+    pub(super) const fn without_forwarding(self) -> Self {
+        Self {
+            points: self.points.saturating_add(2),
+            ..self
+        }
+    }
 }
 
 /// One service on one network.
@@ -170,6 +183,7 @@ impl Dependencies {
             points,
             is_cut_off: !lacking.is_empty() && has_lost_most && !self.has_managers(absent),
             is_stranded,
+            has_lost_most,
         }
     }
 }
@@ -254,6 +268,7 @@ mod tests {
         ] {
             let score = score(&view(members, &[1], &[database], lost), lost);
             assert_eq!((score.points, score.is_cut_off), (points, is_cut_off));
+            assert_eq!(score.has_lost_most, lost.len() == 2);
         }
     }
 
