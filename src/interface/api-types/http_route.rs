@@ -27,6 +27,22 @@ pub struct RouteInfo {
     /// Why the route cannot serve requests yet, in full sentences. A problem of a single node
     /// starts with `Node` and its name.
     pub problems: Vec<String>,
+    /// If the route has access rules: up to 20 nodes that do not respond, and so may serve it with
+    /// earlier ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unresponsive_nodes: Vec<String>,
+}
+
+impl RouteInfo {
+    /// Describes [`Self::unresponsive_nodes`].
+    pub fn access_problems(&self) -> impl Iterator<Item = String> {
+        self.unresponsive_nodes.iter().map(|node| {
+            format!(
+                "Node {node} does not respond, and may serve routes without their current access \
+                 rules until it is back or shut down."
+            )
+        })
+    }
 }
 
 /// One service of a route.

@@ -11,6 +11,9 @@ use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::State;
 use swarmr_state::assignment::{AssignedRoute, RouteBackend};
 
+/// Every protected route repeats these nodes.
+const UNRESPONSIVE_NODES_MAX: usize = 20;
+
 /// Returns the routes in the order of their hosts and paths, without traffic. A route is listed,
 /// with all of its services, if `is_selected` accepts one of them and the host. `now` is cluster time.
 pub fn list_routes(
@@ -26,6 +29,10 @@ pub fn list_routes(
         let key = (assigned.route.host(), assigned.route.pattern());
         groups.entry(key).or_default().push(assigned);
     }
+    let nodes = state.nodes();
+    let nodes = nodes.filter(|it| !it.responds() && !it.status.has_left());
+    let names = nodes.map(|it| name(it).to_owned());
+    let unresponsive = Vec::from_iter(names.take(UNRESPONSIVE_NODES_MAX));
     let routes = groups.into_iter().filter_map(|((host, path), group)| {
         let is_listed = group.iter().any(|it| is_selected(it.service, &host));
         // The services of a route agree on the options that matter here.
@@ -38,7 +45,7 @@ pub fn list_routes(
         if route.redirects() {
             problems.extend(certificate.as_ref().and_then(certificate_problem));
         }
-        Some(RouteInfo {
+        let mut info = RouteInfo {
             url: cluster.spec.routing().url(route),
             host,
             path,
@@ -46,7 +53,14 @@ pub fn list_routes(
             certificate,
             traffic: None,
             problems,
-        })
+            unresponsive_nodes: Vec::new(),
+        };
+        if route.is_protected() {
+            info.unresponsive_nodes.clone_from(&unresponsive);
+        }
+        let mut of_nodes = Vec::from_iter(info.access_problems());
+        info.problems.append(&mut of_nodes);
+        Some(info)
     });
     routes.collect()
 }
@@ -100,4 +114,38 @@ fn certificate_problem(certificate: &CertificateInfo) -> Option<String> {
         Some(error) => format!("{what}: {}.", error.trim_end_matches('.')),
         None => format!("{what}."),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::{NodeId, Role};
+    use swarmr_state::Op;
+    use swarmr_state::command::NodeObservation;
+    use swarmr_state::objects::node::NodeState;
+    use swarmr_state::testing::add_node;
+
+    use super::*;
+    use crate::certificates::testing::{apply, at, cluster, set_routes};
+
+    #[test]
+    fn a_protected_route_names_the_nodes_that_may_lack_its_rules() {
+        let mut state = cluster();
+        set_routes(&mut state, &["a.test=80,allow=192.0.2.0/24", "b.test=80"]);
+        apply(&mut state, Op::AddNode(Box::new(add_node(2, Role::Worker))));
+        for (observed, count) in [(NodeState::Down, 1), (NodeState::Ready, 0)] {
+            let observation = NodeObservation {
+                node: NodeId::from_bits(2),
+                state: Some((observed, String::new())),
+                description: None,
+                addr: None,
+            };
+            apply(&mut state, Op::ObserveNodes(vec![observation]));
+            let routes = list_routes(&state, at(0), |_, _| true);
+            let counts = routes.iter().map(|route| {
+                let problems = route.problems.iter();
+                problems.filter(|it| it.starts_with("Node n2 ")).count()
+            });
+            assert_eq!(Vec::from_iter(counts), [count, 0]);
+        }
+    }
 }

@@ -258,5 +258,6 @@ pub(crate) fn route_info(host: &str) -> RouteInfo {
         }),
         traffic,
         problems: Vec::new(),
+        unresponsive_nodes: Vec::new(),
     }
 }

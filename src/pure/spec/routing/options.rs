@@ -47,6 +47,15 @@ impl RouteRedirect {
         self.status.unwrap_or(Self::STATUS)
     }
 
+    /// Replaces a status that browsers remember by its temporary counterpart.
+    pub fn make_temporary(&mut self) {
+        self.status = Some(match self.status() {
+            301 => 302,
+            308 => 307,
+            temporary => temporary,
+        });
+    }
+
     pub fn parts(&self) -> RedirectTarget<'_> {
         let target = self.target.as_str();
         let (scheme, rest) = match target.split_once("://") {

@@ -141,7 +141,8 @@ impl State {
         };
         let outdated = self.outdated_specs(service);
         let mut old_routes = outdated.values().flat_map(|spec| spec.routes());
-        let has_access_rules = old_routes.any(|it| it.is_protected());
+        let has_access_rules = old_routes.any(|it| it.is_protected())
+            || outdated.values().any(|spec| restricts_addresses(spec));
         let has_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
         let tasks = self
             .tasks_of(service.id)
@@ -163,7 +164,7 @@ impl State {
             declared.chain(given_up.iter().map(|it| (it.0, it.1, false)))
         {
             let own_target = |task: &Task| match outdated.get(&task.spec_version) {
-                Some(old) => target_in(old, port),
+                Some(old) => port_in(old, port).map(|it| it.target_port),
                 None => is_declared.then_some(port.target_port),
             };
             let offering = tasks
@@ -173,11 +174,21 @@ impl State {
             // A port that no task offers yet is tried on the old ones, unless that gets around their access rules.
             let is_tried = is_declared && offering == 0 && !has_access_rules;
             let fallback = is_tried.then_some(port.target_port);
+            // An old task is reached only at its own addresses, which the port keeps until a new task serves.
+            let wanted = spec.host_ips(port);
+            let own_ips = |task: &Task| {
+                let old = outdated.get(&task.spec_version);
+                old.and_then(|old| Some(old.host_ips(port_in(old, port)?)))
+                    .unwrap_or(wanted)
+            };
+            let ready = tasks.iter().map(|it| it.0);
+            let ready = ready.filter(|&task| task.is_serving() && own_target(task).is_some());
+            let host_ips = addresses_in_effect(wanted, &Vec::from_iter(ready.map(own_ips)));
             let serving = tasks.iter().filter_map(|&(task, address)| {
                 let target = own_target(task).or(fallback)?;
                 let listens =
                     task.is_serving() || task.open_ports().contains(&(port.protocol, target));
-                listens.then_some((task, address, target))
+                (listens && includes(own_ips(task), host_ips)).then_some((task, address, target))
             });
             // All backends share one target, so the old one stays until a task serves the new one.
             let target = (serving.clone().map(|it| it.2))
@@ -202,7 +213,7 @@ impl State {
                     protocol: port.protocol,
                     published: port.published_port,
                     target,
-                    host_ips: extension.map(|it| it.host_ips.clone()).unwrap_or_default(),
+                    host_ips: host_ips.to_vec(),
                     proxy_protocol: extension.and_then(|it| it.proxy_protocol),
                     network,
                     masquerade: self.needs_masquerade(spec, network, port.protocol),
@@ -235,14 +246,35 @@ impl State {
     }
 }
 
-/// Returns the target that a published port has in an older spec, which may leave its number to the cluster.
-fn target_in(spec: &ServiceSpec, port: &PortConfig) -> Option<u16> {
-    let same = spec.ports().iter().find(|it| {
+/// Returns a published port as it is in an older spec, which may leave its number to the cluster.
+fn port_in<'a>(spec: &'a ServiceSpec, port: &PortConfig) -> Option<&'a PortConfig> {
+    spec.ports().iter().find(|it| {
         (it.publish_mode, it.protocol) == (port.publish_mode, port.protocol)
             && (it.published_port == port.published_port
                 || (it.published_port == 0 && it.target_port == port.target_port))
-    });
-    same.map(|it| it.target_port)
+    })
+}
+
+fn restricts_addresses(spec: &ServiceSpec) -> bool {
+    spec.ports().iter().any(|it| !spec.host_ips(it).is_empty())
+}
+
+/// Returns the `wanted` addresses, or a part of them if the serving tasks have `offered` only that.
+fn addresses_in_effect<'a>(wanted: &'a [IpAddr], offered: &[&'a [IpAddr]]) -> &'a [IpAddr] {
+    if offered.iter().any(|it| includes(it, wanted)) {
+        return wanted;
+    }
+    let part = offered.iter().copied().find(|it| includes(wanted, it));
+    part.unwrap_or(wanted)
+}
+
+/// Returns whether a port at the addresses `outer` is at all of `inner`. An empty list means all addresses.
+fn includes(outer: &[IpAddr], inner: &[IpAddr]) -> bool {
+    let has = |ip: &IpAddr| {
+        let mut outer = outer.iter();
+        outer.any(|it| it == ip || (it.is_unspecified() && it.is_ipv4() == ip.is_ipv4()))
+    };
+    outer.is_empty() || (!inner.is_empty() && inner.iter().all(has))
 }
 
 /// Returns whether a task accepts traffic over IPv6. This is known only for TCP, and assumed

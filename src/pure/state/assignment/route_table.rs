@@ -6,6 +6,7 @@
 //! 3. Each kind of access rule applies if the current spec has it, or the route of a task that gets the requests.
 //! 4. An address that no task offers answers 503, unless it is new and open: an open shorter path then keeps
 //!    its requests.
+//! 5. A redirect is temporary while its stack has a release, because browsers would remember it beyond a rollback.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +63,12 @@ impl State {
             let rivals = at(&offer.route)?;
             let winners = winners(rivals);
             winners.iter().find(|it| std::ptr::eq(**it, offer))?;
-            let route = self.with_access_rules(offer, &winners, rivals);
+            let mut route = self.with_access_rules(offer, &winners, rivals);
+            if let Some(redirect) = &mut route.redirect_to
+                && self.release_of(offer.service).is_some()
+            {
+                redirect.make_temporary();
+            }
             let has_open_cover = || {
                 let covers = self.declared_for(&route, |_, other| !is_same_address(other, &route));
                 !covers.is_empty()

@@ -149,6 +149,7 @@ pub(crate) async fn print_urls(context: &Context, services: &[&str]) {
         services.contains(&target.service_name.as_str()) || services.contains(&id.as_str())
     };
     let mut lines = BTreeSet::new();
+    let mut warnings = BTreeSet::new();
     for route in &routes {
         let note = match &route.certificate {
             Some(it) if !matches!(it.state, CertificateState::Valid) => {
@@ -158,9 +159,10 @@ pub(crate) async fn print_urls(context: &Context, services: &[&str]) {
         };
         for target in route.targets.iter().filter(is_selected) {
             lines.insert(format!("{}: {}{note}", target.service_name, route.url));
+            warnings.extend(route.access_problems().map(|it| format!("warning: {it}")));
         }
     }
-    for line in lines {
+    for line in lines.into_iter().chain(warnings) {
         context.say(&line);
     }
 }

@@ -368,6 +368,46 @@ fn a_new_port_does_not_lead_to_old_tasks_behind_an_access_rule() {
 }
 
 #[test]
+fn a_port_keeps_its_addresses_while_only_old_tasks_serve() {
+    let loopback = std::net::IpAddr::from([127, 0, 0, 1]);
+    for (number, host_ips, backends) in [(8080, vec![loopback], 1), (9090, Vec::new(), 0)] {
+        let mut log = Log::started();
+        let mut old = publishing(routed("web", &[]), 8080, PublishMode::Ingress);
+        let mut extension = swarmr_spec::extension::PortExtension::about(&old.ports()[0]);
+        extension.host_ips.push(loopback);
+        old.swarmr.get_or_insert_default().ports.push(extension);
+        accepted(log.create(1, old));
+        log.running(1, 1, 1);
+        let new = publishing(routed("web", &[]), number, PublishMode::Ingress);
+        accepted(update_spec(&mut log, 1, image(new, "web:2")));
+        let port = log.state.published_ports().remove(0);
+        assert_eq!((port.host_ips, port.backends.len()), (host_ips, backends));
+        log.running(2, 1, 2);
+        let port = log.state.published_ports().remove(0);
+        assert_eq!((port.host_ips.len(), port.backends.len()), (0, 1));
+    }
+}
+
+#[test]
+fn a_redirect_is_temporary_during_a_release() {
+    let statuses = |log: &Log| {
+        let routes = log.state.assigned_routes().into_iter();
+        Vec::from_iter(routes.filter_map(|it| Some(it.route.redirect_to.as_ref()?.status())))
+    };
+    let mut log = Log::started();
+    let routes = ["a.test=80", "b.test,redirect-to=a.test"];
+    accepted(log.create(2, in_stack("app", &routes)));
+    assert_eq!(statuses(&log), [308]);
+    let create = Op::CreateService {
+        id: service(1),
+        spec: Box::new(in_stack("worker", &[])),
+        login: None,
+    };
+    begin_release(&mut log, vec![create], Vec::new());
+    assert_eq!(statuses(&log), [307]);
+}
+
+#[test]
 fn a_moved_port_stays_with_the_old_tasks_until_its_new_service_serves() {
     let publishers = |cluster: &mut CheckedCluster| {
         cluster.sessions.sync(&cluster.log.state);
