@@ -158,6 +158,32 @@ fn a_rollback_takes_code_and_data_back_and_one_command_undoes_it() -> Result<()>
 }
 
 #[test]
+fn extended_failed_releases_in_a_row_share_the_snapshot_before_the_first() -> Result<()> {
+    let shop = Shop::start()?;
+    let path = shop.directory.path().join("compose.yaml");
+    let fail = || {
+        shop.edit(2, "once:1")?;
+        let file = fs::read_to_string(&path)?.replace("once:2", "broken:1");
+        fs::write(&path, file)?;
+        let failed = shop.swarmr("deploy")?;
+        ensure!(!failed.succeeded(), "{failed}");
+        shop.write("shop", "damaged")
+    };
+    for _ in 0..6 {
+        fail()?;
+    }
+    shop.ok("rollback --data --yes")?;
+    shop.expect("shop", "1", 1)?;
+
+    // A restore ends the row.
+    shop.write("shop", "later")?;
+    fail()?;
+    fail()?;
+    shop.ok("rollback --data --yes")?;
+    shop.expect("shop", "later", 1)
+}
+
+#[test]
 fn a_restore_runs_the_migrations_only_if_it_keeps_the_current_release() -> Result<()> {
     let shop = Shop::start()?;
     shop.refused("stack restore shop --yes", 3, "has no snapshot")?;
@@ -208,6 +234,22 @@ fn a_copy_is_prepared_before_its_servers_start_and_leaves_production_alone() -> 
     assert!(!failed.succeeded(), "{failed}");
     assert!(failed.stderr.contains("stay stopped"), "{failed}");
     assert!(running(&api, "shop-staging_web")?.is_empty());
+    shop.edit(2, "once:1")?;
+    for line in [
+        "service start shop-staging_web",
+        "stack snapshot create shop-staging",
+        "deploy -E staging",
+    ] {
+        let refused = shop.swarmr(line)?;
+        assert!(!refused.succeeded(), "{refused}");
+        assert!(refused.stderr.contains("have not prepared"), "{refused}");
+    }
+
+    // Nothing can bring the unprepared data back, and the servers start by themselves.
+    let printed = shop.ok(copy)?;
+    assert!(!printed.contains("To undo this"), "{printed}");
+    shop.expect("shop-staging", "1", 2)?;
+    shop.ok("stack snapshot create shop-staging")?;
 
     shop.expect("shop", "1", 1)?;
     assert_eq!(running(&api, "shop_db")?[0]["ID"], servers[0]["ID"]);

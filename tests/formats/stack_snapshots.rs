@@ -2,11 +2,11 @@
 
 use golden::{Form, Group};
 use swarmr_spec::namespace::NamespaceSpec;
-use swarmr_spec::{ServiceSpec, Timestamp};
+use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 use swarmr_state::objects::stack_snapshot::{
     AssignedSnapshot, KeptSnapshots, SnapshotCause, SnapshotPart, StackSnapshot,
 };
-use swarmr_state::objects::volume::NamespaceIdentity;
+use swarmr_state::objects::volume::{NamespaceIdentity, UnpreparedCopy};
 
 use super::samples::node;
 use super::{check_all_variants, check_sample};
@@ -42,9 +42,16 @@ fn stack_snapshot_formats_are_compatible_with_releases() {
             created_at: None,
         },
         removed_at: Some(Timestamp(2_000)),
+        restored_after: 3,
         snapshots: vec![snapshot()],
     };
     check_sample(&mut group, "kept", &kept);
+    let unprepared = UnpreparedCopy {
+        stack: "shop".to_owned(),
+        volumes: ["shop_rows".to_owned()].into(),
+        stopped: [ServiceId::from_bits(1)].into(),
+    };
+    check_sample(&mut group, "unprepared-copy", &unprepared);
     let part = SnapshotPart {
         snapshot: ID.to_owned(),
         volume: "shop_rows".to_owned(),

@@ -115,6 +115,7 @@ fn steps() -> Vec<OperationStep> {
             error: error(),
             kind: WorkErrorKind::NotFound,
         },
+        OperationStep::AcceptCopy,
     ]
 }
 

@@ -137,6 +137,8 @@ pub struct State {
     ended_operations: Table<u64, VolumeOperation>,
     /// The stacks whose maintenance page a user has turned on.
     maintenance: OrdSet<String>,
+    /// Keyed by the stack's name.
+    unprepared_copies: Table<String, objects::volume::UnpreparedCopy>,
     staged_commits: Table<OperationId, StagedCommit>,
     certificates: RouteCertificates,
     /// Keyed by name.

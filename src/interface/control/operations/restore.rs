@@ -285,12 +285,14 @@ impl<'a> Restorer<'a> {
         let before = &self.before;
         let prefix = format!("{stack}_");
         let mounted = state.mounted_volumes(stack);
+        let unprepared = state.unprepared_copy(stack);
         let mut volumes = BTreeMap::new();
         for VolumeRestore { volume, node, .. } in &self.restore.volumes {
             let was_in_use = before.reported_copy(volume, *node).is_some()
                 && before.volume_node(volume).is_none_or(|it| it == *node)
                 && !before.is_volume_lost(volume);
             if was_in_use
+                && unprepared.is_none_or(|it| !it.volumes.contains(volume))
                 && keeps_replaced(state, *node)
                 && (self.restore.stops_stacks || mounted.contains(volume))
                 && state.namespace_of(volume) == state.namespace_of(&prefix)

@@ -107,7 +107,11 @@ impl Planner<'_> {
         run: &Run,
     ) -> Result<bool, RequestError> {
         let name = service.name();
-        if service.stopped {
+        let failed_copy = service
+            .spec
+            .stack()
+            .and_then(|it| self.state.unprepared_copy(it));
+        if service.stopped && failed_copy.is_none_or(|it| !it.stopped.contains(&service.id)) {
             self.preview.warnings.push(format!(
                 "service {name} is stopped: start it with \"swarmr service start {name}\""
             ));

@@ -69,6 +69,8 @@ impl<'a> ReleaseSnapshot<'a> {
             return None;
         }
         let stack = planned.commit.stack.clone();
+        // The commit is refused, with a better reason than that of a failed snapshot.
+        state.check_stack_prepared(&stack).ok()?;
         let specs: Vec<(ServiceId, &ServiceSpec)> = planned.commit.written_services().collect();
         let mut data = state.stack_data(&stack, &specs);
         for (_, adoption) in &planned.adoptions {

@@ -188,6 +188,11 @@ impl Draft<'_> {
                            `swarmr volume failover`, `swarmr volume restore` or `swarmr volume release`";
             return Err(refused(name, problem.to_owned()).into());
         }
+        if let Some(name) = kept.iter().find(|it| state.is_volume_unprepared(it)) {
+            let problem = "it holds a copy that the on_copy jobs have not prepared, and the snapshot lacks it. \
+                           Deploy with --data-from again, or first use `swarmr volume restore`";
+            return Err(refused(name, problem.to_owned()).into());
+        }
         self.restore.volumes = self.targets.place(&pairs, source).map_err(conceal)?;
         let volumes = self.restore.volumes.iter().map(|it| RestoredVolume {
             name: it.volume.clone(),
@@ -312,7 +317,11 @@ impl Draft<'_> {
             let note = "all services stop while the data is replaced, and routes show the maintenance page";
             self.preview.notes.push(note.to_owned());
         }
-        let stopped = self.targets.services.iter().filter(|it| it.stopped);
+        let failed_copy = self.state.unprepared_copy(self.stack);
+        let services = self.targets.services.iter();
+        let stopped = services.filter(|it| {
+            it.stopped && failed_copy.is_none_or(|copy| !copy.stopped.contains(&it.id))
+        });
         let stopped = list(stopped.map(|it| &it.spec.name));
         if !stopped.is_empty() {
             self.restore.warnings.push(format!(

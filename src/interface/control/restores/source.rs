@@ -17,7 +17,7 @@ use crate::volumes::stored_snapshots::{StoredSnapshot, stored_snapshots};
 /// The data that a user asks for.
 #[derive(Debug, Clone, Copy)]
 pub enum Wanted<'a> {
-    /// What the last release began with, or the last that followed release `to`.
+    /// The snapshot that undoes the last release, or the last that followed release `to`.
     BeforeRelease { to: Option<u64> },
     /// Without a destination, it is chosen among the nodes' snapshots and the volumes' own backups.
     Selected {
@@ -239,8 +239,12 @@ fn before_release<'a>(
             list_hint(stack)
         ))
     };
+    let history = state.stack_history(stack);
     if let Some(to) = to {
-        let mut kept = state.stack_snapshots(stack).iter();
+        let releases = history.iter().flat_map(|it| &it.releases);
+        let named = releases.filter_map(|it| state.stack_snapshot(stack, it.snapshot.as_ref()?));
+        // The history may have dropped the release that took it.
+        let mut kept = state.stack_snapshots(stack).iter().chain(named);
         let found =
             kept.rfind(|it| it.cause == SnapshotCause::BeforeRelease && it.release == Some(to));
         return found.ok_or_else(|| {
@@ -249,8 +253,7 @@ fn before_release<'a>(
             ))
         });
     }
-    let history = state.stack_history(stack);
-    let last = history.and_then(|it| it.releases.iter().rfind(|it| !it.is_rotation));
+    let last = history.and_then(|it| it.last_change());
     let last = last.ok_or_else(|| missing(format!("stack {stack} has no releases")))?;
     let number = last.number;
     let id = last.snapshot.as_ref();

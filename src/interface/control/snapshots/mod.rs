@@ -33,6 +33,8 @@ pub enum SnapshotError {
     Node { hostname: String, reason: String },
     #[error("cannot record the snapshot: {0}")]
     NotRecorded(String),
+    #[error("{0}")]
+    Unprepared(String),
 }
 
 impl SnapshotError {
@@ -60,6 +62,9 @@ pub async fn take(
     origin: Option<Origin>,
 ) -> Result<StackSnapshot, SnapshotError> {
     let state = control.local_state();
+    (volumes.keys())
+        .try_for_each(|name| state.check_volume_prepared(name))
+        .map_err(|rejected| SnapshotError::Unprepared(rejected.to_string()))?;
     let id = fresh_id(control);
     let request = CaptureRequest {
         id: id.clone(),

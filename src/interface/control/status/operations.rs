@@ -41,7 +41,12 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         if let Some(name) = operation.replaced.first()
             && is_still_down(state, operation, now)
         {
-            let next = "restore again, or fix the cause and start the services".to_owned();
+            let next = if state.is_volume_unprepared(name) {
+                "fix the on_copy jobs and deploy with --data-from again, or restore the stack"
+            } else {
+                "restore again, or fix the cause and start the services"
+            };
+            let next = next.to_owned();
             report.problem(RESTORE_FAILED, (name, Some(operation.since)), what, next);
         } else if !operation.is_cancelled && now < operation.since + WARNING_TIME {
             report.warnings.push(what);

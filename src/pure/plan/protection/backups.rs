@@ -31,6 +31,7 @@ pub(super) fn schedule_volume(
     let exists =
         binding.is_some_and(|it| it.progress == BindProgress::Listed) || !record.copies.is_empty();
     if !exists
+        || state.is_volume_unprepared(name)
         || state
             .destination(&policy.destination)
             .is_none_or(|it| !it.is_writable())

@@ -68,7 +68,9 @@ impl<'a> Planner<'a> {
             state, operation, ..
         } = *self;
         match (operation.phase, &operation.spec.work) {
-            (OperationPhase::Starting, _) => self.start().or_else(|| self.verdict()),
+            (OperationPhase::Starting, _) => (self.accept_copy())
+                .or_else(|| self.start())
+                .or_else(|| self.verdict()),
             (OperationPhase::Waiting, _) => {
                 let ahead = state.operation_ahead(operation, self.now);
                 ahead.is_none().then_some(OperationStep::Begin)
@@ -183,6 +185,18 @@ impl<'a> Planner<'a> {
         (self.operation.since + STOP_TIMEOUT <= self.now).then(|| OperationStep::Finish {
             error: Some(format!("the services did not stop within {STOP_TIMEOUT}")),
         })
+    }
+
+    fn accept_copy(&self) -> Option<OperationStep> {
+        let Self {
+            state, operation, ..
+        } = *self;
+        let first = &operation.spec.work.restore()?.first;
+        let copy = state.unprepared_copy(operation.spec.stacks.first()?)?;
+        let is_due = !first.is_empty()
+            && !copy.volumes.is_disjoint(&operation.replaced)
+            && first.iter().all(|job| self.has_run(*job));
+        is_due.then_some(OperationStep::AcceptCopy)
     }
 
     /// Releases each member once those that it depends on are back, and notes which ones serve.

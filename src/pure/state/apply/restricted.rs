@@ -49,6 +49,9 @@ impl State {
             ended_operations: filtered(&self.ended_operations, owns_volumes),
             releases: filtered(&self.releases, |it| owns(&format!("{}_", it.stack))),
             stack_snapshots: filtered(&self.stack_snapshots, |it| owns(&format!("{}_", it.stack))),
+            unprepared_copies: filtered(&self.unprepared_copies, |it| {
+                owns(&format!("{}_", it.stack))
+            }),
             maintenance: (self.maintenance.iter().filter(|it| owns(&format!("{it}_"))))
                 .cloned()
                 .collect(),

@@ -35,7 +35,10 @@ impl State {
             ServiceAction::Resume => resume(&mut service, at)?,
             ServiceAction::Restart { seen } => restart(&mut service, index, at, seen)?,
             ServiceAction::Stop => stop(&mut service)?,
-            ServiceAction::Start => start(&mut service, at),
+            ServiceAction::Start => {
+                self.check_may_start(&service)?;
+                start(&mut service, at)
+            }
             ServiceAction::Suspend { manager } => suspend(&mut service, manager)?,
             ServiceAction::EndSuspension => {
                 service.suspended_by.is_some() && start(&mut service, at)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarmr_spec::Timestamp;
 
 use crate::State;
+use crate::command::ReleaseCommit;
 use crate::objects::stack_snapshot::{
     KEPT_COPIES, KEPT_SNAPSHOTS, KeptSnapshots, SnapshotCause, StackSnapshot,
 };
@@ -27,9 +28,12 @@ impl State {
         let before_release =
             (snapshots.iter()).rfind(|it| it.cause == SnapshotCause::BeforeRelease);
         let before_release = before_release.map(|it| it.id.clone());
+        let last = self.stack_history(&stack).and_then(|it| it.last_change());
+        let way_back = last.and_then(|it| it.snapshot.as_ref());
         let is_spare = |snapshot: &StackSnapshot| {
             competes(snapshot)
                 && before_release.as_ref() != Some(&snapshot.id)
+                && way_back != Some(&snapshot.id)
                 && in_use.iter().all(|(id, _)| *id != snapshot.id)
         };
         while snapshots.iter().filter(|it| competes(it)).count() > limit
@@ -42,11 +46,37 @@ impl State {
             stack: stack.clone(),
             // A first release may fail to create any service.
             removed_at: Some(at),
+            restored_after: self.restored_after(&stack),
             snapshots,
         };
         self.drop_expired_snapshots(at);
         self.stack_snapshots.insert(stack, Arc::new(kept));
         self.touched.mark_all_assignments(index);
+    }
+
+    /// Returns the snapshot that undoes a release which is about to begin. One that did not succeed may have
+    /// left the data in a state that no release can serve, so its successors share its snapshot.
+    pub(super) fn snapshot_to_undo(&self, commit: &ReleaseCommit) -> Option<String> {
+        let stack = &commit.stack;
+        let last = self.stack_history(stack).and_then(|it| it.last_change());
+        let unsuccessful = last.filter(|it| {
+            !commit.is_rotation && !it.has_succeeded() && it.number > self.restored_after(stack)
+        });
+        let shared = unsuccessful.and_then(|it| it.snapshot.as_ref());
+        let shared = shared.filter(|id| self.stack_snapshot(stack, id).is_some());
+        shared.or(commit.snapshot.as_ref()).cloned()
+    }
+
+    fn restored_after(&self, stack: &str) -> u64 {
+        let kept = self.stack_snapshots.get(stack);
+        kept.map_or(0, |it| it.restored_after)
+    }
+
+    pub(super) fn note_restored_data(&mut self, stack: &str) {
+        let newest = self.newest_release(stack).map_or(0, |it| it.number);
+        if let Some(kept) = self.stack_snapshots.get_mut(stack) {
+            Arc::make_mut(kept).restored_after = newest;
+        }
     }
 
     /// Starts the retention of a stack's snapshots if it has lost its last service.
@@ -63,7 +93,9 @@ impl State {
     /// Unlinks a stack's snapshots from a history that has ended, because its numbers start again.
     pub(super) fn forget_snapshot_releases(&mut self, stack: &str) {
         if let Some(kept) = self.stack_snapshots.get_mut(stack) {
-            for snapshot in &mut Arc::make_mut(kept).snapshots {
+            let kept = Arc::make_mut(kept);
+            kept.restored_after = 0;
+            for snapshot in &mut kept.snapshots {
                 snapshot.release = None;
             }
         }

@@ -114,7 +114,8 @@ pub struct Release {
     /// Whether it has only replaced the content of a secret or config. From format level 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rotation: bool,
-    /// The ID of the stack snapshot that was taken just before it. From format level 6.
+    /// The ID of the stack snapshot that undoes it: the one that was taken just before it, or before the
+    /// first of the unsuccessful releases that it follows. From format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
     /// The encoded [`swarmr_spec::release::ReleaseInputs`]. Viewers have none. From format level 6.
@@ -189,6 +190,11 @@ impl Release {
 impl StackHistory {
     pub fn last_success(&self) -> Option<&Arc<Release>> {
         self.releases.iter().rfind(|it| it.has_succeeded())
+    }
+
+    /// Returns the newest release that is no rotation.
+    pub fn last_change(&self) -> Option<&Arc<Release>> {
+        self.releases.iter().rfind(|it| !it.is_rotation)
     }
 
     /// Returns the release whose specs the stack was last given, and has not returned from.

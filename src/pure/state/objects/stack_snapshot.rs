@@ -54,6 +54,9 @@ pub struct KeptSnapshots {
     /// When the stack last lost its last service. It only counts while the stack has none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_at: Option<Timestamp>,
+    /// The number of the newest release at the time of the last restore, or 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored_after: u64,
     /// Oldest first.
     pub snapshots: Vec<StackSnapshot>,
 }

@@ -148,6 +148,7 @@ impl State {
             && self.stack_snapshots.ptr_eq(&other.stack_snapshots)
             && self.operations.ptr_eq(&other.operations)
             && self.maintenance == other.maintenance
+            && self.unprepared_copies.ptr_eq(&other.unprepared_copies)
             && self.namespaces.ptr_eq(&other.namespaces)
             && self.selector_services.ptr_eq(&other.selector_services)
             && self.network_policies.ptr_eq(&other.network_policies)

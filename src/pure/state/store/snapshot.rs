@@ -36,7 +36,7 @@ use crate::objects::stack_snapshot::KeptSnapshots;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::user::{Session, User};
-use crate::objects::volume::{Volume, VolumeMove, VolumeOperation};
+use crate::objects::volume::{UnpreparedCopy, Volume, VolumeMove, VolumeOperation};
 use crate::objects::webhook::Webhook;
 use crate::{State, Table};
 
@@ -124,6 +124,8 @@ struct Stored {
     stack_snapshots: Vec<Arc<KeptSnapshots>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     maintenance: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unprepared_copies: Vec<Arc<UnpreparedCopy>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     oidc_provider: Option<Arc<OidcProvider>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -184,6 +186,7 @@ impl State {
             operations: self.operations.values().cloned().collect(),
             ended_operations: self.ended_operations.values().cloned().collect(),
             maintenance: self.maintenance.iter().cloned().collect(),
+            unprepared_copies: self.unprepared_copies.values().cloned().collect(),
             releases: self.releases.values().cloned().collect(),
             staged_commits: self.staged_commits.clone().into_iter().collect(),
         };
@@ -244,6 +247,7 @@ impl State {
             operations: table(stored.operations, |it| it.id),
             ended_operations: table(stored.ended_operations, |it| it.id),
             maintenance: stored.maintenance.into_iter().collect(),
+            unprepared_copies: table(stored.unprepared_copies, |it| it.stack.clone()),
             releases: table(stored.releases, |it| it.stack.clone()),
             staged_commits: stored.staged_commits.into_iter().collect(),
             ..Self::default()

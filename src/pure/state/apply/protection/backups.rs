@@ -79,6 +79,7 @@ impl State {
         verify: bool,
         by_operator: bool,
     ) -> Result<(), Rejected> {
+        self.check_volume_prepared(name)?;
         if self.unbound_protection(name).is_none() {
             self.check_snapshot_source(name)?;
         }

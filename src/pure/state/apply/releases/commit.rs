@@ -58,6 +58,10 @@ impl State {
         self.check_stack_unchanged(&commit)?;
         let mut next = self.with_release(index, at, &commit, &mut |_, _| Ok::<_, Rejected>(()))?;
         next.yield_to_release(index, at, &commit.stack)?;
+        // A rotation starts nothing, and may be urgent.
+        if !commit.is_rotation {
+            next.check_stack_prepared(&commit.stack)?;
+        }
         *self = next;
         self.drop_expired_stages(at);
         Ok(Reply::Written { version: index })
@@ -121,7 +125,7 @@ impl State {
             meta: Meta::new(index, at),
             author: commit.author.clone(),
             is_rotation: commit.is_rotation,
-            snapshot: commit.snapshot.clone(),
+            snapshot: next.snapshot_to_undo(commit),
             progress: Some(Arc::new(progress)),
             ..next.capture_release(stack, commit.origin.clone(), commit.inputs.clone())?
         };

@@ -11,6 +11,7 @@ mod operation;
 mod recovery;
 mod shared;
 mod specs;
+mod unprepared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +51,8 @@ impl State {
             VolumeAction::Release => self.release_volume(index, at, name),
             VolumeAction::Move { to } => self.start_move(index, at, name, to),
             VolumeAction::Remove { node } => self.check_removal(name, node).map(|()| Reply::Done),
-            VolumeAction::Backup { .. } | VolumeAction::Purge => Ok(Reply::Done),
+            VolumeAction::Backup { .. } => self.check_volume_prepared(name).map(|()| Reply::Done),
+            VolumeAction::Purge => Ok(Reply::Done),
             VolumeAction::Restore { node } | VolumeAction::Undelete { node } => {
                 self.check_not_moving(name)?;
                 if self.volume_node(name) == Some(node) {
@@ -195,6 +197,7 @@ impl State {
             }
         });
         self.mark_outdated(index, at, name, lost);
+        self.forget_unprepared_if_gone(name);
         Ok(Reply::Written { version: index })
     }
 
@@ -344,6 +347,7 @@ impl State {
             }
             for changed in old.symmetric_difference(&new) {
                 self.bind_newer_copy(index, at, &changed.name);
+                self.forget_unprepared_if_gone(&changed.name);
             }
         }
         self.track_retired_replicas(index, before, after.as_deref());

@@ -93,7 +93,11 @@ impl State {
                     *group = GroupFailover::from(plan);
                 }
             }
-            Work::Archive { .. } | Work::Restore(_) => {
+            Work::Archive { volume, .. } => {
+                self.check_not_moving(volume)?;
+                self.check_volume_prepared(volume)?;
+            }
+            Work::Restore(_) => {
                 for name in spec.work.volumes() {
                     self.check_not_moving(&name)?;
                 }
@@ -332,6 +336,7 @@ impl State {
                 operation.replaced.extend(uncertain);
                 self.finish_work(index, at, &mut operation, Some(error));
             }
+            (Starting, OperationStep::AcceptCopy) => self.accept_copy(index, at, &operation),
             (Starting, OperationStep::End { error, failure }) => {
                 operation.error = join(operation.error.take(), error);
                 operation.failure = operation.failure.take().or(failure);
@@ -395,6 +400,7 @@ impl State {
         operation.transferred = (0, 0);
         let release = operation.release.take().filter(|_| succeeded);
         let mut repeated = BTreeSet::new();
+        let freed = self.track_copy(operation);
         if let Some(restore) = operation.spec.work.restore()
             && !operation.replaced.is_empty()
         {
@@ -405,6 +411,10 @@ impl State {
                 let members = BTreeSet::from_iter(operation.members.services.keys().copied());
                 self.keep_stopped(index, at, operation, &members);
                 return self.end_operation(index, at, operation);
+            }
+            let stacks = operation.spec.stacks.iter();
+            for stack in stacks.filter(|_| succeeded && restore.stops_stacks) {
+                self.note_restored_data(stack);
             }
             if let Some(release) = release {
                 match self.begin_own_release(index, at, operation, &release) {
@@ -421,6 +431,7 @@ impl State {
                 (operation.members.services).retain(|_, it| it.role != MemberRole::Repeated);
                 return self.end_operation(index, at, operation);
             }
+            self.hold_for_start(index, at, operation, &freed);
             repeated = &rerun | &first;
         }
         let members = &mut operation.members.services;
@@ -559,6 +570,7 @@ impl State {
         held: &BTreeSet<ServiceId>,
     ) {
         let mut names = Vec::new();
+        let mut stopped = BTreeSet::new();
         for id in held {
             let member = operation.members.services.get(id);
             let was_stopped = member.is_some_and(|it| it.role == MemberRole::Stopped);
@@ -567,14 +579,23 @@ impl State {
             if let Some(service) = service.filter(|it| was_stopped && runs_on(it)) {
                 let mut service = Service::clone(service);
                 names.push(service.name().to_owned());
+                stopped.insert(*id);
                 service.stopped = true;
                 service.meta.write(index, at);
                 self.put_service(index, service);
             }
         }
+        let stack = operation.spec.stacks.first();
+        let until = match stack.and_then(|it| self.unprepared_copies.get_mut(it)) {
+            Some(copy) => {
+                Arc::make_mut(copy).stopped.extend(stopped);
+                "a copy or a restore succeeds, because the copied data is not prepared"
+            }
+            None => "`swarmr service start`",
+        };
         let note = (!names.is_empty()).then(|| {
             format!(
-                "these services stay stopped until `swarmr service start`: {}",
+                "these services stay stopped until {until}: {}",
                 names.join(", ")
             )
         });

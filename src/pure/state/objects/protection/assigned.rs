@@ -316,6 +316,7 @@ impl State {
         };
         if record.destination.as_ref() != Some(&policy.destination)
             || !self.is_prepared(record)
+            || self.is_volume_unprepared(&record.name)
             || self.group_members(&record.name).any(is_awaited)
         {
             return None;

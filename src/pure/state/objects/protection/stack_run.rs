@@ -110,7 +110,7 @@ impl State {
         let is_plain = self.reported_copy(volume, node).is_some_and(|it| {
             !it.shared && it.host_path.is_none() && matches!(it.driver.as_str(), "" | "local")
         });
-        (is_settled && is_plain).then_some(node)
+        (is_settled && is_plain && !self.is_volume_unprepared(volume)).then_some(node)
     }
 
     /// Returns the stack whose snapshots include a volume's backups: the first by name that writes to it.

@@ -5,6 +5,7 @@ mod operation;
 mod persistent;
 mod record;
 mod transfer;
+mod unprepared;
 mod usage;
 mod wait;
 
@@ -32,6 +33,7 @@ pub(crate) use transfer::images_of;
 pub use transfer::{
     AssignedImage, AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };
+pub use unprepared::UnpreparedCopy;
 pub use usage::{Affinity, VolumeUse};
 pub use wait::{VolumeProblem, VolumeRemedy, VolumeWait};
 

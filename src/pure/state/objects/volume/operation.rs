@@ -322,6 +322,8 @@ pub enum OperationStep {
         error: String,
         kind: WorkErrorKind,
     },
+    /// All of the restore's first jobs have completed.
+    AcceptCopy,
 }
 
 impl Work {
