@@ -323,6 +323,31 @@ fn a_copy_needs_a_job_or_a_declaration_and_its_volumes_are_the_stacks_own() -> R
 }
 
 #[test]
+fn extended_a_rollback_of_the_data_is_backed_up() -> Result<()> {
+    let shop = Shop::start()?;
+    let _offsite = Offsite::create(&shop.local[0]);
+    for volume in ["shop_rows", "shop_uploads"] {
+        shop.ok(&format!("volume update {volume} --backup {ON_REQUEST}"))?;
+        wait_for_first_backup(&shop.local, volume);
+    }
+    shop.upgrade()?;
+    shop.ok("backup run --wait-timeout 100s shop_rows shop_uploads")?;
+    shop.ok("rollback --data --yes")?;
+    let count = |release: &str| -> Result<usize> {
+        let listed = shop.ok("stack snapshot ls --from offsite --format {{.Release}} shop")?;
+        Ok(listed.lines().filter(|it| *it == release).count())
+    };
+    assert_eq!(count("2")?, 1);
+    eventually("the rollback has a backup", WAIT_LIMIT, || {
+        ensure!(count("3")? == 1);
+        Ok(())
+    })?;
+    shop.write("shop", "later")?;
+    shop.ok("stack restore shop --yes")?;
+    shop.expect("shop", "1", 1)
+}
+
+#[test]
 fn extended_a_stack_whose_volume_is_gone_returns_from_its_backups() -> Result<()> {
     let shop = Shop::start()?;
     let manager = &shop.local[0];

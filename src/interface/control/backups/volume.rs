@@ -84,7 +84,16 @@ impl VolumeRepository {
                 ));
             }
         };
-        let eligible = self.eligible(state, time);
+        let mut eligible = self.eligible(state, time);
+        if time.is_none() && !eligible.is_empty() {
+            eligible.retain(|it| !state.is_discarded_backup(volume, it.time));
+            if eligible.is_empty() {
+                return Err(BackupError::NoMatch(format!(
+                    "all backups of volume {volume} have writes that a restore has discarded; choose one from \
+                     `swarmr backup ls {volume}` with --id"
+                )));
+            }
+        }
         if is_lost && let Some(base) = self.base_backup(state, &eligible) {
             let warning = format!(
                 "volume {volume} was last restored from this backup, and has had none since"

@@ -7,7 +7,7 @@ use swarmr_api_types::operation::{Operation, render};
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::{Nanos, NodeId};
 use swarmr_state::objects::volume::{
-    Members, OperationChange, OperationPhase, OperationRelease, Restore, RestoreSource,
+    CopyRecord, Members, OperationChange, OperationPhase, OperationRelease, Restore, RestoreSource,
     VolumeAction, VolumeOperation, VolumeRestore, Work,
 };
 use swarmr_state::{Op, Reply, State};
@@ -177,6 +177,14 @@ pub(super) fn check_placement(
     Ok(())
 }
 
+/// What a move has left behind is overwritten as by the next move.
+pub(super) fn may_overwrite(state: &State, restore: &Restore, volume: &VolumeRestore) -> bool {
+    let (name, node) = (&volume.volume, volume.node);
+    let is_left_behind = state.is_outdated_copy(name, node)
+        && (state.copy_record(name, node)).is_some_and(CopyRecord::is_disposable);
+    restore.force || is_left_behind
+}
+
 async fn check_restore(
     api: &RequestContext,
     state: &State,
@@ -204,7 +212,7 @@ async fn check_restore(
         let request = ArchiveMessage::Restore {
             volume: name.clone(),
             stop: stop || is_stopping(state, name),
-            force: restore.force,
+            force: may_overwrite(state, restore, volume),
             keep_as: None,
             stack: None,
         };

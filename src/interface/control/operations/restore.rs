@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::request::may_overwrite;
 use super::worker::{KEEP_ALIVE_INTERVAL, PATIENCE, Worker};
 use crate::request::RequestError;
 use crate::snapshots;
@@ -141,7 +142,7 @@ impl<'a> Restorer<'a> {
         let staging = Staging {
             api: &self.worker.api,
             stop: true,
-            force: self.restore.force || self.is_resumed(),
+            force: may_overwrite(&self.before, self.restore, volume) || self.is_resumed(),
             keep_as: Some(self.restore.keep_as.clone()),
             patience: PATIENCE,
         };

@@ -175,8 +175,15 @@ impl Draft<'_> {
         let conceal = |rejected| api.conceal_rejection(rejected);
         let pairs = self.targets.pairs(source).map_err(conceal)?;
         if pairs.is_empty() {
+            let remedy = self.preview.rollback_to.map_or_else(String::new, |number| {
+                format!(
+                    ". Release {number} has other volumes, and `swarmr stack rollback {} --to {number}` \
+                     returns to it with their present data",
+                    self.stack
+                )
+            });
             return Err(RequestError::Conflict(format!(
-                "stack {} writes to no volume that matches one of these: {}",
+                "stack {} writes to no volume that matches one of these: {}{remedy}",
                 self.stack,
                 list(source.parts.keys())
             )));

@@ -286,7 +286,7 @@ async fn select(
     if let Some(named) = sources.find(|it| it.snapshot.as_ref().is_some_and(is_named)) {
         return Ok(named.clone());
     }
-    let stored = match stored_snapshots(api, stack, destination).await {
+    let mut stored = match stored_snapshots(api, stack, destination).await {
         Ok(stored) => stored,
         Err(RequestError::Backup { kind, mut message }) if !kept.is_empty() => {
             message.push_str("; --id with the whole ID restores a snapshot that the nodes keep");
@@ -294,6 +294,10 @@ async fn select(
         }
         Err(error) => return Err(error),
     };
+    if selector == Selector::Newest(None) {
+        stored
+            .retain(|it| !(it.backups.keys()).any(|name| state.is_discarded_backup(name, it.time)));
+    }
     let mut sources = Vec::from_iter(stored.iter().map(|it| Source::stored(stack, it)));
     sources.extend(kept);
     let snapshots = Vec::from_iter(sources.iter().filter_map(|it| it.snapshot.as_ref()));

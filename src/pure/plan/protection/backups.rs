@@ -30,7 +30,11 @@ pub(super) fn schedule_volume(
     let binding = state.volume_binding(name);
     let exists =
         binding.is_some_and(|it| it.progress == BindProgress::Listed) || !record.copies.is_empty();
+    // Until its end, the data may belong to no release.
+    let mut restores = (state.active_operations()).filter_map(|it| it.spec.work.restore());
+    let is_being_restored = restores.any(|it| it.volumes.iter().any(|it| it.volume == *name));
     if !exists
+        || is_being_restored
         || state.is_volume_unprepared(name)
         || state
             .destination(&policy.destination)

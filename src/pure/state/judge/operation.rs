@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarmr_spec::extension::dependency::Dependency;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::service::STACK_LABEL;
@@ -207,37 +206,6 @@ impl State {
         let dependencies = self.transitive_dependencies(service);
         let mut required = dependencies.iter().filter(|(it, _)| !it.optional);
         !lacks_data(service) && !required.any(|(_, it)| is_off(it) || lacks_data(it))
-    }
-
-    /// Returns every dependency that can be reached from a service, with the service that it names.
-    pub fn transitive_dependencies<'a>(
-        &'a self,
-        service: &'a Service,
-    ) -> Vec<(&'a Dependency, &'a Service)> {
-        self.dependencies_through(service, |_| true)
-    }
-
-    /// Returns the dependencies that can be reached through those that `follows` accepts.
-    pub fn dependencies_through<'a>(
-        &'a self,
-        service: &'a Service,
-        follows: fn(&Dependency) -> bool,
-    ) -> Vec<(&'a Dependency, &'a Service)> {
-        let mut all = Vec::new();
-        let mut seen = BTreeSet::new();
-        let mut pending = vec![service];
-        while let Some(next) = pending.pop() {
-            for dependency in next.spec.depends_on().iter().filter(|it| follows(it)) {
-                let Some(awaited) = self.find_service_named(&dependency.service) else {
-                    continue;
-                };
-                all.push((dependency, awaited));
-                if seen.insert(awaited.id) {
-                    pending.push(awaited);
-                }
-            }
-        }
-        all
     }
 
     /// Returns the tasks that have one of the work's copies mounted, or are about to.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::extension::dependency::Condition;
+use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::{ServiceId, ServiceSpec};
 
 use super::service::Service;
@@ -67,6 +67,37 @@ impl State {
         let first = (name.to_owned(), ServiceId::from_bits(0));
         let last = (name.to_owned(), ServiceId::from_bits(u128::MAX));
         self.dependents.range(first..=last).map(|(_, id)| *id)
+    }
+
+    /// Returns every dependency that can be reached from a service, with the service that it names.
+    pub fn transitive_dependencies<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> Vec<(&'a Dependency, &'a Service)> {
+        self.dependencies_through(service, |_| true)
+    }
+
+    /// Returns the dependencies that can be reached through those that `follows` accepts.
+    pub fn dependencies_through<'a>(
+        &'a self,
+        service: &'a Service,
+        follows: fn(&Dependency) -> bool,
+    ) -> Vec<(&'a Dependency, &'a Service)> {
+        let mut all = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut pending = vec![service];
+        while let Some(next) = pending.pop() {
+            for dependency in next.spec.depends_on().iter().filter(|it| follows(it)) {
+                let Some(awaited) = self.find_service_named(&dependency.service) else {
+                    continue;
+                };
+                all.push((dependency, awaited));
+                if seen.insert(awaited.id) {
+                    pending.push(awaited);
+                }
+            }
+        }
+        all
     }
 
     /// Returns the dependency cycle that `spec` would create, as names from the service back to

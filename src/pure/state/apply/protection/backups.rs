@@ -10,6 +10,7 @@ use crate::objects::protection::{
     BackupOutcome, BackupRun, BackupStatus, CopyBackup, RestoredBackup, VolumeProtection,
 };
 use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::volume::{RestoreSource, VolumeRestore};
 use crate::{Feature, State};
 
 impl BackupStatus {
@@ -160,6 +161,24 @@ impl State {
             record.accept_copies();
         });
         self.touched.mark_all_assignments(index);
+    }
+
+    /// The data of a snapshot may be in no backup, so one becomes due.
+    pub(in crate::apply) fn record_source(&mut self, at: Timestamp, restored: &VolumeRestore) {
+        let name = &restored.volume;
+        if self.volume_node(name).is_some_and(|it| it != restored.node) {
+            return;
+        }
+        let period = match &restored.source {
+            RestoreSource::Snapshot { volume, time, .. } if volume == name => Some((*time, at)),
+            _ => None,
+        };
+        self.edit_protection(name, |record| {
+            record.discarded = period;
+            if period.is_some() {
+                record.backup.last_requested = None;
+            }
+        });
     }
 
     fn start_volume_backup(

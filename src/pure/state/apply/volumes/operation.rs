@@ -412,6 +412,9 @@ impl State {
                 self.keep_stopped(index, at, operation, &members);
                 return self.end_operation(index, at, operation);
             }
+            for volume in restore.volumes.iter().filter(|_| succeeded) {
+                self.record_source(at, volume);
+            }
             let stacks = operation.spec.stacks.iter();
             for stack in stacks.filter(|_| succeeded && restore.stops_stacks) {
                 self.note_restored_data(stack);

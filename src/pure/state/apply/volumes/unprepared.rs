@@ -9,7 +9,7 @@ use crate::State;
 use crate::objects::rejected::Rejected;
 use crate::objects::release_progress::StackObject;
 use crate::objects::service::Service;
-use crate::objects::volume::{Member, MemberRole, MemberStage, VolumeOperation};
+use crate::objects::volume::{Member, MemberRole, MemberStage, UnpreparedCopy, VolumeOperation};
 
 impl State {
     /// Follows the end of a restore's work. Returns the services that an earlier copy need no longer keep
@@ -87,8 +87,9 @@ impl State {
 
     /// Returns the services that were left stopped, if this was the copy's last volume.
     fn forget_unprepared(&mut self, name: &str) -> BTreeSet<ServiceId> {
-        let mut copies = self.unprepared_copies.values();
-        let Some(copy) = copies.find(|it| it.volumes.contains(name)).cloned() else {
+        let has_volume = |it: &&Arc<UnpreparedCopy>| it.volumes.contains(name);
+        let found = self.unprepared_copies.values().find(has_volume).cloned();
+        let Some(copy) = found else {
             return BTreeSet::new();
         };
         let mut copy = Arc::unwrap_or_clone(copy);

@@ -140,6 +140,12 @@ impl VolumeProtection {
 }
 
 impl State {
+    /// Returns whether a backup of this time has writes that a restore has discarded.
+    pub fn is_discarded_backup(&self, volume: &str, time: Timestamp) -> bool {
+        let period = self.protection(volume).and_then(|it| it.discarded);
+        period.is_some_and(|(from, until)| from < time && time < until)
+    }
+
     pub fn timeline(&self) -> Option<Timeline> {
         Some(Timeline {
             cluster: self.cluster()?.id.to_string(),

@@ -116,6 +116,10 @@ pub struct VolumeProtection {
     /// The time of the last backup that has writes which a failover lost. Retention keeps it.
     #[serde(skip_serializing_if = "is_default")]
     pub backup_before_failover: Option<Timestamp>,
+    /// The times between which it had the writes that the last restore of a snapshot has discarded. From
+    /// format level 6.
+    #[serde(skip_serializing_if = "is_default")]
+    pub discarded: Option<(Timestamp, Timestamp)>,
 }
 
 /// A recent snapshot of a volume on another node.
