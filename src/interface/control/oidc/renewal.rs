@@ -23,6 +23,7 @@ const PROPOSAL_DEADLINE: Duration = Duration::from_secs(20);
 const CONCURRENT_REQUESTS: usize = 16;
 
 const ACTIVITY: &str = "confirming sign-ins with the OpenID Connect provider";
+const CONSEQUENCE: &str = "sessions end within 5 minutes, but swarmr ui on a manager still works";
 
 /// Renews and ends sessions while this manager is the leader, until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
@@ -44,9 +45,12 @@ async fn run(control: &dyn Control) {
             Ok(())
         };
         let error = outcome.err().map(|error| format!("{error:#}"));
+        let explained = error
+            .as_ref()
+            .map(|error| format!("{CONSEQUENCE}: {error}"));
         control
             .conditions()
-            .record_attempt(ACTIVITY, error.as_deref());
+            .record_attempt(ACTIVITY, explained.as_deref());
         if let Some(error) = error {
             tracing::warn!(%error, "cannot confirm sign-ins with the OpenID Connect provider");
             sleep(RETRY_DELAY).await;
