@@ -23,6 +23,7 @@ use super::configurator::Configurator;
 use super::score::{Dependencies, Probes, Score};
 use super::{Submitter, Tracker};
 use crate::network::gossip_health::Exclusions;
+use crate::network::health::blocks_routes;
 use crate::network_driver::NetworkDriver;
 
 /// Exists once the node has applied an assignment since its host started. A restarted daemon thus
@@ -113,8 +114,8 @@ pub(crate) struct ReadinessMonitor {
     /// Cleared by a reboot.
     directory: Option<PathBuf>,
     has_started: bool,
-    /// Whether the host's firewall drops forwarded traffic, which no probe from the host shows.
-    drops_forwarding: bool,
+    /// Whether the host's firewall drops forwarded traffic or blocks a port of the routes.
+    blocks_clients: bool,
     /// The time since the last session in which a majority of the managers has gossiped. A lost
     /// quorum thus changes no score, and moves no address.
     without_leader: Duration,
@@ -142,7 +143,7 @@ impl ReadinessMonitor {
             proxy: tracker.proxy.clone(),
             directory: directory.map(Path::to_owned),
             has_started: directory.is_some_and(|it| it.join(STARTED_FILE).exists()),
-            drops_forwarding: false,
+            blocks_clients: false,
             without_leader: Duration::ZERO,
             has_session: watch::Sender::new(false),
             absent_daemons: watch::Sender::default(),
@@ -174,7 +175,7 @@ impl ReadinessMonitor {
                     Err(_) => return,
                 }
             };
-            self.drops_forwarding = drops_forwarding(&described.borrow_and_update());
+            self.blocks_clients = blocks_clients(&described.borrow_and_update());
             let absent = absent_daemons.borrow_and_update().clone();
             let is_connected = *has_session.borrow_and_update();
             let awaits_leader = !is_connected && findings.dependencies.has_managers(&absent);
@@ -225,8 +226,8 @@ impl ReadinessMonitor {
         let nodes = u32::try_from(dependencies.members).unwrap_or(u32::MAX);
         let is_outdated = self.without_leader >= OUTDATED_AFTER + OUTDATED_AFTER_PER_NODE * nodes;
         let mut score = dependencies.score(absent, probes, is_outdated);
-        if self.drops_forwarding {
-            score = score.without_forwarding();
+        if self.blocks_clients {
+            score = score.behind_firewall();
         }
         // The leader's count covers a readiness port that admits only the load balancer.
         let are_enough_ready = findings.are_enough_ready
@@ -290,9 +291,9 @@ impl ReadinessMonitor {
     }
 }
 
-fn drops_forwarding(description: &NodeDescription) -> bool {
-    let mut faults = description.condition.network_faults.iter();
-    faults.any(|it| Obstruction::is_of_forwarding(it))
+fn blocks_clients(description: &NodeDescription) -> bool {
+    let faults = &description.condition.network_faults;
+    blocks_routes(faults) || faults.iter().any(|it| Obstruction::is_of_forwarding(it))
 }
 
 /// Reports what the leader counts. Nodes of 0.3.0 compare themselves only through those counts.
@@ -400,7 +401,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_firewall_that_drops_forwarded_traffic_adds_two_points() {
+    async fn a_firewall_that_keeps_clients_out_adds_two_points() {
         let (monitor, submitter, _tracker) = monitor(None);
         monitor.has_session.send_replace(true);
         let verdict = monitor.verdict.subscribe();
@@ -408,8 +409,12 @@ mod tests {
         submitter.findings.send_replace(Some(found));
         let description = watch::Sender::new(NodeDescription::default());
         let running = tokio::spawn(monitor.run(description.clone()));
-        for (what, points) in [("traffic to and", 2), ("DNS traffic", 0)] {
-            let fault = format!("the host's firewall drops {what} from containers");
+        for (what, points) in [
+            ("drops traffic to and from containers", 2),
+            ("drops DNS traffic from containers", 0),
+            ("blocks port 80/tcp (HTTP routes)", 2),
+        ] {
+            let fault = format!("the host's firewall {what}");
             description.send_modify(|it| it.condition.network_faults = vec![fault]);
             sleep(PROBE_INTERVAL).await;
             assert_eq!(verdict.borrow().score.points, points);

@@ -2,7 +2,7 @@
 //! Pure.
 //!
 //! A service that has serving tasks, and none within reach, adds two points, and so does a firewall
-//! that drops forwarded traffic. Being out of touch with the cluster adds one.
+//! that keeps clients out. Being out of touch with the cluster adds one.
 //! What the leader knows to be down adds nothing, because all nodes lack it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,8 +37,8 @@ pub(crate) struct Score {
 }
 
 impl Score {
-    /// Adds the points of a host whose firewall drops forwarded traffic.
-    pub(super) const fn without_forwarding(self) -> Self {
+    /// Adds the points of a host whose firewall keeps clients out.
+    pub(super) const fn behind_firewall(self) -> Self {
         Self {
             points: self.points.saturating_add(2),
             ..self
