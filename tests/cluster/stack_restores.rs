@@ -158,7 +158,7 @@ fn a_rollback_takes_code_and_data_back_and_one_command_undoes_it() -> Result<()>
 }
 
 #[test]
-fn extended_failed_releases_in_a_row_share_the_snapshot_before_the_first() -> Result<()> {
+fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Result<()> {
     let shop = Shop::start()?;
     let path = shop.directory.path().join("compose.yaml");
     let fail = || {
@@ -169,18 +169,33 @@ fn extended_failed_releases_in_a_row_share_the_snapshot_before_the_first() -> Re
         ensure!(!failed.succeeded(), "{failed}");
         shop.write("shop", "damaged")
     };
+    let choose = |which: &str| {
+        let refused = shop.swarmr("rollback --data --yes")?;
+        ensure!(refused.code == Some(4), "{refused}");
+        let mut choices = refused.stderr.split("`swarmr ");
+        let choice = choices.find(|it| it.contains(&format!("before the {which} attempt")));
+        let choice = choice.and_then(|it| it.split_once('`'));
+        let (command, _) = choice.with_context(|| refused.to_string())?;
+        shop.ok(&format!("{command} --yes"))
+    };
     for _ in 0..6 {
         fail()?;
     }
-    shop.ok("rollback --data --yes")?;
+    choose("first")?;
     shop.expect("shop", "1", 1)?;
 
     // A restore ends the row.
     shop.write("shop", "later")?;
     fail()?;
-    fail()?;
     shop.ok("rollback --data --yes")?;
-    shop.expect("shop", "later", 1)
+    shop.expect("shop", "later", 1)?;
+
+    // What was written since a failure need not be lost.
+    fail()?;
+    shop.write("shop", "newest")?;
+    shop.upgrade()?;
+    choose("last")?;
+    shop.expect("shop", "newest", 1)
 }
 
 #[test]

@@ -4,7 +4,7 @@ use golden::{Form, Group};
 use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 use swarmr_state::objects::stack_snapshot::{
-    AssignedSnapshot, KeptSnapshots, SnapshotCause, SnapshotPart, StackSnapshot,
+    AssignedSnapshot, FirstAttempt, KeptSnapshots, SnapshotCause, SnapshotPart, StackSnapshot,
 };
 use swarmr_state::objects::volume::{NamespaceIdentity, UnpreparedCopy};
 
@@ -43,6 +43,10 @@ fn stack_snapshot_formats_are_compatible_with_releases() {
         },
         removed_at: Some(Timestamp(2_000)),
         restored_after: 3,
+        first_attempt: Some(FirstAttempt {
+            release: 4,
+            snapshot: ID.to_owned(),
+        }),
         snapshots: vec![snapshot()],
     };
     check_sample(&mut group, "kept", &kept);

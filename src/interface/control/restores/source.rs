@@ -17,7 +17,7 @@ use crate::volumes::stored_snapshots::{StoredSnapshot, stored_snapshots};
 /// The data that a user asks for.
 #[derive(Debug, Clone, Copy)]
 pub enum Wanted<'a> {
-    /// The snapshot that undoes the last release, or the last that followed release `to`.
+    /// What the last release began with, or the last that followed release `to`.
     BeforeRelease { to: Option<u64> },
     /// Without a destination, it is chosen among the nodes' snapshots and the volumes' own backups.
     Selected {
@@ -241,10 +241,7 @@ fn before_release<'a>(
     };
     let history = state.stack_history(stack);
     if let Some(to) = to {
-        let releases = history.iter().flat_map(|it| &it.releases);
-        let named = releases.filter_map(|it| state.stack_snapshot(stack, it.snapshot.as_ref()?));
-        // The history may have dropped the release that took it.
-        let mut kept = state.stack_snapshots(stack).iter().chain(named);
+        let mut kept = state.stack_snapshots(stack).iter();
         let found =
             kept.rfind(|it| it.cause == SnapshotCause::BeforeRelease && it.release == Some(to));
         return found.ok_or_else(|| {
@@ -257,6 +254,25 @@ fn before_release<'a>(
     let last = last.ok_or_else(|| missing(format!("stack {stack} has no releases")))?;
     let number = last.number;
     let id = last.snapshot.as_ref();
+    if let Some((first, earlier)) = state.first_attempt(stack) {
+        let choice = |snapshot: &StackSnapshot, which: &str, release: u64| {
+            format!(
+                "`swarmr stack restore {stack} --id {}` returns to {}, before the {which} attempt (release {release})",
+                snapshot.id,
+                snapshot.taken_at.whole_seconds()
+            )
+        };
+        let earlier = choice(earlier, "first", first);
+        let later = id.and_then(|id| state.stack_snapshot(stack, id));
+        let later = later.map_or_else(
+            || format!("no snapshot from just before release {number} is kept"),
+            |it| choice(it, "last", number),
+        );
+        return Err(RequestError::Conflict(format!(
+            "release {number} of stack {stack} follows an unsuccessful release, which may have damaged the data, \
+             so nothing was changed. Choose how far to go back: {earlier}; {later}"
+        )));
+    }
     let id = id.ok_or_else(|| {
         missing(format!(
             "release {number} of stack {stack} took no snapshot"

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use swarmr_spec::Timestamp;
 
 use crate::State;
-use crate::command::ReleaseCommit;
 use crate::objects::stack_snapshot::{
-    KEPT_COPIES, KEPT_SNAPSHOTS, KeptSnapshots, SnapshotCause, StackSnapshot,
+    FirstAttempt, KEPT_COPIES, KEPT_SNAPSHOTS, KeptSnapshots, SnapshotCause, StackSnapshot,
 };
 
 impl State {
@@ -30,10 +29,13 @@ impl State {
         let before_release = before_release.map(|it| it.id.clone());
         let last = self.stack_history(&stack).and_then(|it| it.last_change());
         let way_back = last.and_then(|it| it.snapshot.as_ref());
+        let first_attempt = self.stack_snapshots.get(&stack);
+        let first_attempt = first_attempt.and_then(|it| it.first_attempt.clone());
         let is_spare = |snapshot: &StackSnapshot| {
             competes(snapshot)
                 && before_release.as_ref() != Some(&snapshot.id)
                 && way_back != Some(&snapshot.id)
+                && (first_attempt.as_ref()).is_none_or(|it| it.snapshot != snapshot.id)
                 && in_use.iter().all(|(id, _)| *id != snapshot.id)
         };
         while snapshots.iter().filter(|it| competes(it)).count() > limit
@@ -47,6 +49,7 @@ impl State {
             // A first release may fail to create any service.
             removed_at: Some(at),
             restored_after: self.restored_after(&stack),
+            first_attempt,
             snapshots,
         };
         self.drop_expired_snapshots(at);
@@ -54,17 +57,27 @@ impl State {
         self.touched.mark_all_assignments(index);
     }
 
-    /// Returns the snapshot that undoes a release which is about to begin. One that did not succeed may have
-    /// left the data in a state that no release can serve, so its successors share its snapshot.
-    pub(super) fn snapshot_to_undo(&self, commit: &ReleaseCommit) -> Option<String> {
-        let stack = &commit.stack;
+    /// Records which row of unsuccessful releases precedes a release that is about to begin.
+    pub(super) fn note_attempt(&mut self, stack: &str) {
         let last = self.stack_history(stack).and_then(|it| it.last_change());
-        let unsuccessful = last.filter(|it| {
-            !commit.is_rotation && !it.has_succeeded() && it.number > self.restored_after(stack)
-        });
-        let shared = unsuccessful.and_then(|it| it.snapshot.as_ref());
-        let shared = shared.filter(|id| self.stack_snapshot(stack, id).is_some());
-        shared.or(commit.snapshot.as_ref()).cloned()
+        let unsuccessful = last.filter(|it| !it.has_succeeded()).cloned();
+        let Some(kept) = self.stack_snapshots.get_mut(stack) else {
+            return;
+        };
+        let kept = Arc::make_mut(kept);
+        let Some(last) = unsuccessful else {
+            kept.first_attempt = None;
+            return;
+        };
+        // A restore ends a row.
+        let is_in_row = |release: u64| release > kept.restored_after;
+        if is_in_row(last.number)
+            && (kept.first_attempt.as_ref()).is_none_or(|it| !is_in_row(it.release))
+            && let Some(snapshot) = last.snapshot.clone()
+        {
+            let release = last.number;
+            kept.first_attempt = Some(FirstAttempt { release, snapshot });
+        }
     }
 
     fn restored_after(&self, stack: &str) -> u64 {
@@ -95,6 +108,7 @@ impl State {
         if let Some(kept) = self.stack_snapshots.get_mut(stack) {
             let kept = Arc::make_mut(kept);
             kept.restored_after = 0;
+            kept.first_attempt = None;
             for snapshot in &mut kept.snapshots {
                 snapshot.release = None;
             }

@@ -114,8 +114,7 @@ pub struct Release {
     /// Whether it has only replaced the content of a secret or config. From format level 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rotation: bool,
-    /// The ID of the stack snapshot that undoes it: the one that was taken just before it, or before the
-    /// first of the unsuccessful releases that it follows. From format level 6.
+    /// The ID of the stack snapshot that was taken just before it. From format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
     /// The encoded [`swarmr_spec::release::ReleaseInputs`]. Viewers have none. From format level 6.

@@ -57,8 +57,19 @@ pub struct KeptSnapshots {
     /// The number of the newest release at the time of the last restore, or 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restored_after: u64,
+    /// Set while the last release directly follows unsuccessful ones. The history may drop those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_attempt: Option<FirstAttempt>,
     /// Oldest first.
     pub snapshots: Vec<StackSnapshot>,
+}
+
+/// The first release that took a snapshot in a row of unsuccessful ones, which may have damaged the data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirstAttempt {
+    pub release: u64,
+    /// The ID of its snapshot, which no other displaces.
+    pub snapshot: String,
 }
 
 /// One volume of a snapshot, as its node lists it.
@@ -95,6 +106,18 @@ impl State {
 
     pub fn stack_snapshot(&self, stack: &str, id: &str) -> Option<&StackSnapshot> {
         self.stack_snapshots(stack).iter().find(|it| it.id == id)
+    }
+
+    /// Returns the number and the snapshot of the first of the unsuccessful releases that the last release
+    /// directly follows, unless a restore came between them.
+    pub fn first_attempt(&self, stack: &str) -> Option<(u64, &StackSnapshot)> {
+        let kept = self.stack_snapshots.get(stack)?;
+        let first = kept.first_attempt.as_ref()?;
+        let last = self.stack_history(stack)?.last_change()?;
+        if (first.release..last.number).contains(&kept.restored_after) {
+            return None;
+        }
+        Some((first.release, self.stack_snapshot(stack, &first.snapshot)?))
     }
 
     /// Returns a volume's part of a snapshot, if its node lists it.

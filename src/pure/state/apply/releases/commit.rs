@@ -121,11 +121,14 @@ impl State {
         for id in skipped {
             next.skip_migration(index, at, id);
         }
+        if !commit.is_rotation {
+            next.note_attempt(stack);
+        }
         let mut release = Release {
             meta: Meta::new(index, at),
             author: commit.author.clone(),
             is_rotation: commit.is_rotation,
-            snapshot: next.snapshot_to_undo(commit),
+            snapshot: commit.snapshot.clone(),
             progress: Some(Arc::new(progress)),
             ..next.capture_release(stack, commit.origin.clone(), commit.inputs.clone())?
         };
