@@ -298,22 +298,30 @@ impl Listener {
         let listener = self.clone();
         let closed_signal = closed.clone();
         let revocation = revoked.clone();
+        let stream = Revocable::new(accepted.stream, revoked.clone(), closed.drop_guard());
+        let cut = stream.closer();
         self.tasks.spawn(async move {
             let stopped = async {
                 listener.stop.cancelled().await;
                 sleep(FINAL_RESPONSE_DEADLINE).await;
             };
+            let watch = async {
+                tokio::select! {
+                    () = wait_for_revocation(&listener.context, known) => {}
+                    () = stopped => {}
+                }
+                revocation.cancel();
+            };
             tokio::select! {
                 () = closed_signal.cancelled() => {}
-                () = wait_for_revocation(&listener.context, known) => revocation.cancel(),
-                () = stopped => revocation.cancel(),
+                ((), ()) = futures::future::join(watch, cut) => {}
             }
         });
         let connection = TlsConnection {
             from,
             certificate,
             is_known: known.is_some(),
-            stream: Revocable::new(accepted.stream, revoked.clone(), closed.drop_guard()),
+            stream,
             revoked,
             slot,
         };
