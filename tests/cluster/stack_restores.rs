@@ -252,6 +252,7 @@ fn a_copy_is_prepared_before_its_servers_start_and_leaves_production_alone() -> 
     shop.edit(2, "once:1")?;
     for line in [
         "service start shop-staging_web",
+        "service create -d --name report --mount src=shop-staging_rows,dst=/data db:1",
         "stack snapshot create shop-staging",
         "deploy -E staging",
     ] {

@@ -31,6 +31,7 @@ impl State {
         for uses in self.slot_volumes(id, spec) {
             let mut located: Option<(&str, Vec<NodeId>)> = None;
             for used in &uses {
+                self.check_may_mount(spec.stack(), &used.name)?;
                 let mut nodes = self.nodes_with_data(used);
                 let Some(first) = nodes.first().copied() else {
                     continue;

@@ -3,6 +3,7 @@
 //! - A volume holds one from the request of the copy until all of those jobs have completed, a restore has
 //!   replaced it, or it is gone.
 //! - No snapshot and no backup is taken of it, so neither can bring it back.
+//! - No service outside its stack can begin to mount it.
 //! - Its stack gets a release only from a restore, and a user can start only what the jobs depend on.
 //! - The services that a failed copy has left stopped start with the restore that replaces it.
 
@@ -51,6 +52,15 @@ impl State {
 
     pub fn check_volume_prepared(&self, name: &str) -> Result<(), Rejected> {
         if self.is_volume_unprepared(name) {
+            return Err(unprepared(name));
+        }
+        Ok(())
+    }
+
+    /// The copy's own stack is exempt, because the copy's release writes its services.
+    pub(crate) fn check_may_mount(&self, stack: Option<&str>, name: &str) -> Result<(), Rejected> {
+        let mut all = self.unprepared_volumes();
+        if all.any(|(owner, it)| it == name && stack != Some(owner.as_str())) {
             return Err(unprepared(name));
         }
         Ok(())
