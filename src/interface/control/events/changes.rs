@@ -208,6 +208,7 @@ fn alerts(previous: &State, state: &State) -> Vec<Event> {
     let event = |action, at, alert: &Alert| {
         let spec = state.find_service_named(&alert.about).map(|it| &*it.spec);
         let stack = spec.and_then(ServiceSpec::stack).unwrap_or_default();
+        let page = spec.map_or_else(Vec::new, |_| vec!["services", alert.about.as_str()]);
         let pairs = [
             ("name", alert.id.clone()),
             ("about", alert.about.clone()),
@@ -216,6 +217,7 @@ fn alerts(previous: &State, state: &State) -> Vec<Event> {
             ("stack", stack.to_owned()),
             ("what", conceal(&alert.what, spec.as_slice(), state)),
             ("next", alert.next.clone()),
+            ("link", outcomes::ui_link(&page, state).unwrap_or_default()),
         ];
         let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty());
         let attributes = pairs.map(|(key, value)| (key.to_owned(), value)).collect();

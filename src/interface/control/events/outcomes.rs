@@ -42,16 +42,16 @@ impl Attributes {
     /// Links to a page of the web UI, if other computers can reach it, or else names the command that
     /// shows the same.
     fn set_link(&mut self, page: &[&str], command: &str, state: &State) {
-        if let Some(server) = ui_server(state) {
-            let page = Vec::from_iter(page.iter().map(|it| encode(it))).join("/");
-            self.set("link", format!("https://{server}{UI_PATH}/{page}"));
+        if let Some(link) = ui_link(page, state) {
+            self.set("link", link);
         } else {
             self.set("next", command);
         }
     }
 }
 
-fn ui_server(state: &State) -> Option<String> {
+/// Returns the URL of a page of the web UI, if other computers can reach it.
+pub(super) fn ui_link(page: &[&str], state: &State) -> Option<String> {
     let remote = state.cluster()?.spec.remote_api()?;
     let mut names = remote.names.iter().map(String::as_str);
     let name = state
@@ -59,7 +59,10 @@ fn ui_server(state: &State) -> Option<String> {
         .or_else(|| names.find(|it| !it.contains('*')));
     let manager = state.managers().find(|it| it.responds());
     let host = name.or(manager.map(|it| host_of(&it.addr)))?;
-    Some(join_host_port(host, remote.port))
+    let server = join_host_port(host, remote.port);
+    let page = page.iter().map(|it| format!("/{}", encode(it)));
+    let page = Vec::from_iter(page).concat();
+    Some(format!("https://{server}{UI_PATH}{page}"))
 }
 
 pub(super) fn between(previous: &State, state: &State) -> Vec<Event> {
