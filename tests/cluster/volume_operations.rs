@@ -229,3 +229,34 @@ fn extended_the_cluster_moves_every_volume_and_drains_the_node_without_a_client(
     assert!(run(manager, "audit").contains("node drain"));
     Ok(())
 }
+
+#[test]
+fn extended_nothing_stops_that_could_not_start_again() -> Result<()> {
+    let shop = Shop::start(1, 1, "1s")?;
+    let manager = &shop.local[0];
+    let node = id(manager)?;
+    let task = |mut tasks: Vec<Value>| tasks.remove(0)["ID"].clone();
+    let before = task(check_converged(&manager.api(), "shop_db", 1)?);
+    let archive = shop.file().with_file_name("rows.tar");
+    let commands = [
+        "stack restore shop --yes".to_owned(),
+        "volume restore shop_rows shop_uploads --from offsite --stop --force".to_owned(),
+        format!("volume backup shop_rows --stop -o {}", archive.display()),
+    ];
+    for (change, state) in [("pause", "is paused"), ("drain", "is drained")] {
+        run(manager, &format!("node {change} {node}"));
+        for command in &commands {
+            let refused = manager.swarmr(&Vec::from_iter(command.split(' ')))?;
+            assert_eq!(refused.code, Some(4), "{refused}");
+            for part in ["could not start again", state, "swarmr node activate"] {
+                assert!(refused.stderr.contains(part), "{refused}");
+            }
+        }
+    }
+    run(manager, &format!("node activate {node}"));
+    assert_eq!(task(check_converged(&manager.api(), "shop_db", 1)?), before);
+    assert_eq!(shop.read(), ["later", "later"]);
+    run(manager, &commands[0]);
+    assert_eq!(shop.read(), ["saved", "saved"]);
+    Ok(())
+}

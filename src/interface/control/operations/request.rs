@@ -7,8 +7,8 @@ use swarmr_api_types::operation::{Operation, render};
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::{Nanos, NodeId};
 use swarmr_state::objects::volume::{
-    CopyRecord, Members, OperationChange, OperationPhase, OperationRelease, Restore, RestoreSource,
-    VolumeAction, VolumeOperation, VolumeRestore, Work,
+    CopyRecord, Members, OperationChange, OperationPhase, OperationRelease, OperationSpec, Restore,
+    RestoreSource, VolumeAction, VolumeOperation, VolumeRestore, Work,
 };
 use swarmr_state::{Op, Reply, State};
 
@@ -106,8 +106,20 @@ pub fn check(
         return Ok(Some(id));
     }
     api.try_out(state, &op)?;
-    check_users(state, &request.work).map_err(|it| RequestError::Conflict(api.conceal(&it)))?;
-    Ok(None)
+    let conflict = |problem: String| RequestError::Conflict(api.conceal(&problem));
+    check_users(state, &request.work).map_err(conflict)?;
+    let spec = request_spec(api, state, request);
+    let release = request.release.as_ref().map(|it| &it.commit);
+    let obstacle = state.restart_obstacle(&spec, release, api.control.cluster_time(state));
+    obstacle.map_or(Ok(None), |problem| Err(conflict(problem)))
+}
+
+fn request_spec(api: &RequestContext, state: &State, request: &OperationRequest) -> OperationSpec {
+    let mut spec = state.operation_spec(api.caller.name(), request.work.clone());
+    if let Some(stack) = &request.stack {
+        spec.stacks = [stack.clone()].into();
+    }
+    spec
 }
 
 fn request_op(
@@ -116,10 +128,7 @@ fn request_op(
     request: &OperationRequest,
     manager: Option<NodeId>,
 ) -> Op {
-    let mut spec = state.operation_spec(api.caller.name(), request.work.clone());
-    if let Some(stack) = &request.stack {
-        spec.stacks = [stack.clone()].into();
-    }
+    let mut spec = request_spec(api, state, request);
     (spec.manager, spec.timeout) = (manager, request.timeout);
     let members = match spec.work {
         Work::Failover { .. } => state.operation_members(&spec, api.control.cluster_time(state)),

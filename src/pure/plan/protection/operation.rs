@@ -11,6 +11,7 @@ use swarmr_state::objects::protection::PlannedProtection;
 use swarmr_state::objects::release_progress::{ReleaseFailure, ReleaseFailureKind, StackObject};
 use swarmr_state::objects::volume::{
     Member, MemberRole, MemberStage, Members, OperationPhase, OperationStep, VolumeOperation, Work,
+    WorkErrorKind,
 };
 use swarmr_state::{Feature, Service, State};
 
@@ -79,11 +80,21 @@ impl<'a> Planner<'a> {
             (_, Work::Failover { .. }) => self.follow_failover(),
             (OperationPhase::Preparing, _) => {
                 let may_stop = operation.is_prepared && state.job_ahead(operation).is_none();
-                may_stop.then(|| self.first_stop())
+                may_stop.then(|| self.refusal().unwrap_or_else(|| self.first_stop()))
             }
             (OperationPhase::Stopping, _) => self.stop().or_else(|| self.missed_stop()),
             (OperationPhase::Working | OperationPhase::Ended, _) => None,
         }
+    }
+
+    /// A node may have been drained or changed since the request was checked.
+    fn refusal(&self) -> Option<OperationStep> {
+        let VolumeOperation { spec, release, .. } = self.operation;
+        let release = release.as_ref().map(|it| &it.commit);
+        Some(OperationStep::Fail {
+            error: self.state.restart_obstacle(spec, release, self.now)?,
+            kind: WorkErrorKind::Conflict,
+        })
     }
 
     fn first_stop(&self) -> OperationStep {

@@ -6,4 +6,5 @@ pub mod gaps;
 mod handover;
 mod operation;
 mod release;
+mod restart;
 pub mod snapshot;

@@ -11,6 +11,7 @@ use swarmr_spec::device::Device;
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Labels;
+use swarmr_spec::taint::{Taint, TaintEffect};
 use swarmr_spec::{
     Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceId, ServiceSpec, TaskId,
     Timestamp,
@@ -247,6 +248,14 @@ impl Node {
         let facts = self.facts();
         let mut constraints = spec.task_template.constraints().iter().map(String::as_str);
         constraints.find(|text| !text.parse::<Constraint>().is_ok_and(|it| it.holds(&facts)))
+    }
+
+    /// Returns the first taint that keeps new tasks of a spec away.
+    pub fn repelling_taint(&self, spec: &ServiceSpec) -> Option<Taint> {
+        self.spec.taints().find(|taint| {
+            taint.effect != TaintEffect::PreferNoSchedule
+                && !spec.tolerations().iter().any(|it| it.tolerates(taint))
+        })
     }
 
     /// Returns whether the spec's image supports the node's architecture and operating system.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::volume_error;
@@ -133,11 +132,7 @@ impl State {
                     ),
                 ));
             }
-            let repelling = node.spec.taints().find(|taint| {
-                taint.effect != TaintEffect::PreferNoSchedule
-                    && !spec.tolerations().iter().any(|it| it.tolerates(taint))
-            });
-            if let Some(taint) = repelling {
+            if let Some(taint) = node.repelling_taint(spec) {
                 let problem = format!(
                     "service {service} mounts it, and does not tolerate the taint {taint} of node \
                      {hostname}. Add a toleration, or choose another node"

@@ -9,6 +9,7 @@
 //! | `Starting` | Each member is released once those that it depends on are back. | The planner's verdict |
 //!
 //! - The members are recorded before the first one stops, and exactly those run afterwards.
+//! - A restore or a backup stops nothing if a member could not start again (`judge/restart.rs`).
 //! - An operation that has stopped anything passes through `Starting`, whether or not its work succeeded.
 //! - If a failed restore of several volumes has left any replaced, it ends with its members stopped.
 //! - A drain passes through the phases once for each of its moves.
