@@ -765,6 +765,7 @@ const FAILED_RESTORE: &[Case] = &[fails(
     "stack restore -q --yes --code current --id {snapshot} shop",
     "/page/stacks/shop/restore?code=current&id={snapshot}",
 )
+.with(&[&[("code", "current")]])
 .after(&[
     "node update --label-add jobs=yes n1",
     "stack deploy -q -c 1.yml shop",
@@ -1092,4 +1093,45 @@ async fn a_choice_that_changes_after_its_preview_is_previewed_again() {
     assert_shows(&page, &["Scale web to 3"]);
     let service = local[0].api().get("/services/web").unwrap();
     assert_eq!(service["Spec"]["Mode"]["Replicated"]["Replicas"], 1);
+}
+
+#[tokio::test]
+async fn extended_a_confirmation_whose_fields_have_changed_is_previewed_again() {
+    let site = Site::new(
+        cluster(1, 1).unwrap(),
+        &[("1.yml", shop("web:1", "once:1"))],
+    );
+    for step in [
+        "stack deploy -q -c 1.yml shop",
+        "write shop_data first",
+        "until stack snapshot create shop",
+        "until stack restore --dry-run --id {snapshot} shop",
+    ] {
+        site.prepare(step);
+    }
+    let client = UiClient::on(&site.local[0]).await;
+    let restore = fails("", "/page/stacks/shop/restore?id={snapshot}");
+    let cases = [
+        restore.with(&[&[("code", "current")]]),
+        fails("", DEPLOY).with(&[
+            &[("stack", "other"), ("file", "@1.yml"), PLAN],
+            &[
+                ("stack", "other"),
+                ("file", "@1.yml"),
+                ("variables", "A=b"),
+                RELEASE,
+            ],
+        ]),
+    ];
+    for case in &cases {
+        let (has_succeeded, page) = perform(&client, case, |it| site.fill(it)).await;
+        assert!(!has_succeeded, "{page}");
+        assert_shows(&page, &["differ from their preview", "Planned changes"]);
+    }
+    let previewed_first = restore.with(&[
+        &[("code", "current"), ("do", "preview")],
+        &[("code", "current")],
+    ]);
+    let (has_succeeded, page) = perform(&client, &previewed_first, |it| site.fill(it)).await;
+    assert!(has_succeeded, "{page}");
 }

@@ -26,6 +26,9 @@ pub struct StackRelease {
     /// The release that it returned to, if it is a rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
+    /// Whether it has only replaced the content of a secret or config.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rotation: bool,
     pub status: ReleaseStatus,
     /// Why it has not succeeded.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -140,10 +143,13 @@ impl StackRelease {
         }
     }
 
-    /// Returns `deploy`, or `rollback to N`.
+    /// Returns `deploy`, `rotation`, or `rollback to N`.
     pub fn cause(&self) -> String {
-        self.rollback_to
-            .map_or_else(|| "deploy".to_owned(), |to| format!("rollback to {to}"))
+        match self.rollback_to {
+            Some(to) => format!("rollback to {to}"),
+            None if self.rotation => "rotation".to_owned(),
+            None => "deploy".to_owned(),
+        }
     }
 }
 
@@ -210,6 +216,7 @@ pub fn summary(state: &State, release: &Release, now: Timestamp) -> StackRelease
         created_at: release.meta.created_at,
         author: release.author.clone(),
         rollback_to: release.rollback_to,
+        rotation: release.is_rotation,
         status: outcome.status,
         message: outcome.message,
         git: release.source.git.clone(),

@@ -19,6 +19,8 @@ pub(crate) struct Chart<'a> {
     pub(crate) samples: &'a [Option<f64>],
     /// The time that the steps cover. It ends now.
     pub(crate) length: Nanos,
+    /// The length of a step, if the last one is cut off. Otherwise the steps share the length evenly.
+    pub(crate) step: Option<Nanos>,
     /// Minimum for the upper end of the y axis. The axis extends further if a value is higher.
     pub(crate) min_y_max: f64,
     pub(crate) write: fn(Option<f64>) -> String,
@@ -91,7 +93,11 @@ impl Chart<'_> {
     /// Returns SVG path data, such as `M0 60H2.5V30H5`, for the step line and the area below it.
     fn paths(&self, samples: &[Option<f64>]) -> [String; 2] {
         let y_max = self.y_max(samples);
-        let step = WIDTH / samples.len().max(1) as f64;
+        let step = self
+            .step
+            .map_or(WIDTH / samples.len().max(1) as f64, |step| {
+                WIDTH * step.0 as f64 / self.length.0.max(1) as f64
+            });
         let mut line = String::new();
         let mut area = String::new();
         let mut steps_drawn = 0_usize;
@@ -103,8 +109,9 @@ impl Chart<'_> {
                 if let Some(value) = value {
                     // A line at the very edge would be clipped.
                     let y = HEIGHT - 1.0 - value / y_max * (HEIGHT - 2.0);
+                    let end = (step * steps_drawn as f64).min(WIDTH);
                     // Writing to a string cannot fail.
-                    let _ = write!(segments, "V{y:.1}H{:.1}", step * steps_drawn as f64);
+                    let _ = write!(segments, "V{y:.1}H{end:.1}");
                 }
             }
             // Missing values leave a gap.
@@ -139,6 +146,7 @@ mod tests {
             now,
             samples,
             length: Nanos::from_secs(3600),
+            step: None,
             min_y_max: 1.0,
             write: number,
         }
@@ -161,6 +169,17 @@ mod tests {
         );
         let [line, _] = chart(None, &[]).paths(&[Some(0.5)]);
         assert_eq!(line, "M0.0 30.0H300.0");
+    }
+
+    #[test]
+    fn an_unfinished_step_ends_now() {
+        let samples = [Some(0.0), Some(2.0)];
+        let cut_off = Chart {
+            step: Some(Nanos::from_secs(2700)),
+            ..chart(None, &samples)
+        };
+        let [line, _] = cut_off.paths(&samples);
+        assert_eq!(line, "M0.0 59.0H225.0V1.0H300.0");
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub(crate) struct Layout<'a> {
     visitor: Option<&'a UiUser>,
     title: &'a str,
     view: Option<&'a View>,
+    /// For a form, the path of the page that it belongs to.
+    origin: &'a str,
     /// URL of the view's live updates.
     live: Option<String>,
     /// URL of the view's feed.
@@ -32,6 +34,7 @@ impl<'a> Layout<'a> {
             visitor: Some(ui_user),
             title,
             view: None,
+            origin: "",
             live: None,
             feed: None,
         }
@@ -43,9 +46,16 @@ impl<'a> Layout<'a> {
             visitor: None,
             title,
             view: None,
+            origin: "",
             live: None,
             feed: None,
         }
+    }
+
+    /// Marks the navigation entry that leads to the page at `origin`.
+    pub(crate) const fn below(mut self, origin: &'a str) -> Self {
+        self.origin = origin;
+        self
     }
 
     pub(crate) fn answer(&self, status: StatusCode, body: Markup) -> Response<Body> {
@@ -75,6 +85,7 @@ impl<'a> Layout<'a> {
                     @if let Some(ui_user) = self.visitor { (self.header(ui_user)) }
                     main #main tabindex="-1" data-live=[self.live.as_deref()]
                         data-feed=[self.feed.as_deref()] {
+                        @if self.visitor.is_none() { p.brand { img src=(ICON.href()) alt=""; "swarmr" } }
                         h1 { (self.title) }
                         (body)
                     }
@@ -99,7 +110,7 @@ impl<'a> Layout<'a> {
                 details { summary { "Menu" } }
                 nav aria-label="Views" {
                     @for (words, parts, view) in View::main(ui_user.api_client.namespaces().is_some()) {
-                        a.apart[NAV_GROUP_STARTS.contains(&view)] href=(path(parts)) aria-current=[self.aria_current(&view)] {
+                        a.apart[NAV_GROUP_STARTS.contains(&view)] href=(path(parts)) aria-current=[self.aria_current(&view, parts)] {
                             (words)
                         }
                     }
@@ -131,8 +142,11 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns `aria-current` for a navigation entry, if it is the current view or its parent.
-    fn aria_current(&self, view: &View) -> Option<&'static str> {
-        let shown = self.view?;
+    fn aria_current(&self, view: &View, segments: &[&str]) -> Option<&'static str> {
+        let Some(shown) = self.view else {
+            let is_below = !segments.is_empty() && self.origin.starts_with(&path(segments));
+            return is_below.then_some("true");
+        };
         let parent = match shown {
             View::Waiting => View::Overview,
             View::Service(_) | View::Task(_) => View::Services,

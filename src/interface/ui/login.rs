@@ -31,7 +31,7 @@ pub(crate) fn confirm(authenticator: &Authenticator, ui_request: &UiRequest) -> 
             button.main autofocus { "Sign in" }
         }
     };
-    Layout::anonymous("swarmr").answer(StatusCode::OK, body)
+    Layout::anonymous("Sign in").answer(StatusCode::OK, body)
 }
 
 /// Starts a session, by consuming a link or with a password.

@@ -158,7 +158,9 @@ pub(super) fn confirmation_page(
         }
         p { a href=(plan.back) { "Cancel" } }
     };
-    Layout::of(ui_user, &plan.title).answer(status, body)
+    Layout::of(ui_user, &plan.title)
+        .below(&plan.back)
+        .answer(status, body)
 }
 
 pub(super) fn planned_steps(steps: &str) -> Markup {

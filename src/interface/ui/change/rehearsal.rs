@@ -11,6 +11,7 @@ use swarmr_spec::{Availability, NodeSpec, ServiceId};
 use swarmr_state::{Op, State};
 
 use super::PendingChange;
+use crate::parts::message;
 
 /// Checks that the user's role permits a change.
 pub(super) fn authorize(api_client: &InProcessClient, plan: &PendingChange) -> Result<(), Refusal> {
@@ -57,7 +58,7 @@ pub(super) async fn try_out(
     let drain = api_client.client().call(request).await?;
     Ok(html! {
         h2 { "What happens to its tasks" }
-        pre.changes { (format_drain_plan(&drain)) }
+        ul { @for line in format_drain_plan(&drain).lines() { li { (message(&line)) } } }
     })
 }
 

@@ -103,7 +103,7 @@ impl Outcome {
             @if !self.reason.is_empty() { p { (message(&short_digests(&self.reason))) } }
             @if is_pending && !self.lines.is_empty() { ul { @for line in &self.lines { (step(line)) } } }
             (log(&self.log))
-            @for note in &self.notes { p { (note) } }
+            @for note in &self.notes { p { (message(note)) } }
             @if is_pending { p.next { "The cluster finishes it, even if you leave this page." } }
             @if let Some((label, href)) = &self.action { p.buttons { a.button href=(href) { (label) } } }
         };
@@ -123,7 +123,7 @@ fn step(line: &Line) -> Markup {
 
 /// Renders the result of [`log_tail`].
 pub(crate) fn log(lines: &[String]) -> Markup {
-    html! { @if !lines.is_empty() { pre tabindex="0" aria-label="The end of the task's log" { (lines.join("\n")) } } }
+    html! { @if !lines.is_empty() { pre.log tabindex="0" aria-label="The end of the task's log" { (lines.join("\n")) } } }
 }
 
 /// Returns the end of a task's log, also if the task has been removed.

@@ -107,7 +107,8 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
             outcome.refusal = Some(refusal);
             return respond(outcome);
         }
-        if action != "deploy" || !dry_run.progress.was_previewed(form) {
+        let is_edited = form.get("entered").is_some_and(|it| it != draft.digest());
+        if action != "deploy" || is_edited || !dry_run.progress.was_previewed(form) {
             if let Converted::Files(redeployment, _) = converted {
                 dry_run.progress.notes.extend(redeployment.kept);
             }
@@ -143,7 +144,7 @@ fn obstacle(ui_user: &UiUser, state: &State, draft: &Draft) -> Option<Outcome> {
     let newest = state.newest_release(&draft.name).map(|it| it.number);
     if let Some(shown) = draft.after.filter(|shown| newest != Some(*shown)) {
         let message = format!(
-            "This form was opened at release {shown}, which is no longer the stack's newest one. Copy your \
+            "When this form was opened, the last attempt was release {shown}, which is no longer the stack's newest one. Copy your \
              changes, and start again from the stack's page."
         );
         return Some(Outcome::refused(StatusCode::CONFLICT, message));

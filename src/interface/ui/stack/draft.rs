@@ -10,6 +10,9 @@ use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 use swarmr_state::State;
 use tokio::sync::Semaphore;
 
+use crate::credentials;
+use crate::live::digest;
+
 /// Virtual directory of a pasted Compose file.
 const FOLDER: &str = "/";
 const FILE: &str = "/compose.yaml";
@@ -60,6 +63,14 @@ pub(super) enum Mistake {
 }
 
 impl Variable {
+    /// Returns the kept value, if its field may show it. Submitting it changes nothing.
+    pub(super) fn shown(&self) -> Option<&str> {
+        self.kept.as_deref().filter(|value| {
+            !value.contains(['\n', '\r'])
+                && credentials::find(&format!("{}={value}", self.name)).is_none()
+        })
+    }
+
     pub(super) fn value_field(&self) -> String {
         format!("value-{}", self.name)
     }
@@ -142,6 +153,9 @@ impl Draft {
         }
         for variable in &mut self.variables {
             variable.value = param(&variable.value_field());
+            if variable.shown() == Some(variable.value.as_str()) {
+                variable.value.clear();
+            }
             variable.is_unset =
                 variable.value.is_empty() && form.get(&variable.unset_field()).is_some();
         }
@@ -149,6 +163,13 @@ impl Draft {
         self.after = after.and_then(|it| it.parse().ok());
         self.env_file = param("variables");
         self.prunes = form.get("prune").is_some();
+    }
+
+    /// Identifies what the user has entered. The lines of a preview do not, because they show no values.
+    pub(super) fn digest(&self) -> String {
+        let files = Vec::from_iter(self.source.files.iter().map(|it| &it.content));
+        let variables = Vec::from_iter(self.variables.iter().map(|it| (&it.value, it.is_unset)));
+        digest(&(&self.name, files, variables, &self.env_file, self.prunes)).to_string()
     }
 
     /// Returns whether the user must enter the variables, because the release has not kept them.

@@ -13,7 +13,7 @@ use crate::asset::COMPOSE;
 use crate::auth::UiUser;
 use crate::credentials;
 use crate::layout::{Layout, naming_hint};
-use crate::parts::{Tone, count, file_name, message, path, release_link, state};
+use crate::parts::{Tone, count, file_name, message, path, release_link, stack_path, state};
 
 /// The height of an empty text area for a file, and the maximum for a stored one, in lines.
 const ROWS: usize = 24;
@@ -27,6 +27,10 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>)
         None => "Deploy a stack".to_owned(),
     };
     let action = path(&["stacks", "deploy"]);
+    let back = match draft.base {
+        Some(_) => stack_path(&draft.name),
+        None => path(&["stacks"]),
+    };
     let found = outcome.map_or(&[][..], |it| &it.findings);
     let body = html! {
         (introduction(ui_user, draft))
@@ -56,14 +60,19 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>)
             }
             div.buttons {
                 button name="do" value="plan" { "Preview" }
-                a.button href=(path(&["stacks"])) { "Cancel" }
+                a.button href=(back) { "Cancel" }
             }
-            @if let Some(outcome) = outcome { (preview(outcome)) }
+            @if let Some(outcome) = outcome {
+                input type="hidden" name="entered" value=(draft.digest());
+                (preview(outcome))
+            }
         }
         script type="module" src=(COMPOSE.href()) {}
     };
     let status = outcome.map_or(StatusCode::OK, Outcome::status);
-    Layout::of(ui_user, &title).answer(status, body)
+    Layout::of(ui_user, &title)
+        .below(&back)
+        .answer(status, body)
 }
 
 fn introduction(ui_user: &UiUser, draft: &Draft) -> Markup {
@@ -166,6 +175,10 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
         }
         details open[!draft.env_file.is_empty()] {
             summary { @if draft.variables.is_empty() { "Variables" } @else { "Other variables" } }
+            p.hint {
+                "One " code { "NAME=VALUE" } " per line, as in a " code { ".env" } " file. Put a value with "
+                code { "#" } " or " code { "$" } " in single quotes."
+            }
             textarea name="variables" rows="6" spellcheck="false" aria-label="Variables, one NAME=VALUE per line" {
                 "\n" (draft.env_file)
             }
@@ -176,17 +189,19 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
 fn variable(variable: &Variable, needs_value: bool, is_submitted: bool) -> Markup {
     let id = variable.value_field();
     let is_invalid = is_submitted && needs_value && variable.value.is_empty() && !variable.is_unset;
-    let is_public =
-        |value: &str| credentials::find(&format!("{}={value}", variable.name)).is_none();
-    let placeholder = match variable.kept.as_deref() {
-        _ if needs_value => "needs a value",
-        Some(value) if is_public(value) && !value.contains('\n') => value,
-        _ => "unchanged",
+    let placeholder = if needs_value {
+        "needs a value"
+    } else {
+        "unchanged"
+    };
+    let value = match variable.value.as_str() {
+        "" => variable.shown().unwrap_or_default(),
+        entered => entered,
     };
     html! {
         div.field {
             label for=(id) { code { (variable.name) } }
-            input id=(id) name=(id) value=(variable.value) autocomplete="off" autocapitalize="none"
+            input id=(id) name=(id) value=(value) autocomplete="off" autocapitalize="none"
                 placeholder=(placeholder) spellcheck="false" aria-invalid=[is_invalid.then_some("true")];
             label {
                 input type="checkbox" name=(variable.unset_field()) value="1" checked[variable.is_unset]

@@ -11,18 +11,19 @@ use super::progress::{ProgressLog, outdated_preview, refusal_of};
 use super::{prefix, required_role};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
+use crate::live::digest;
 use crate::outcome::Subject;
 use crate::parts::{ago, links, message, stack_path};
 use crate::reply;
 
 /// The values of the parameter `code`, and their labels.
 const CODES: [(&str, Option<RestoredCode>, &str); 3] = [
-    ("", None, "the snapshot's, if it can be deployed"),
+    ("", None, "the snapshot's, if possible"),
     ("snapshot", Some(RestoredCode::Snapshot), "the snapshot's"),
     (
         "current",
         Some(RestoredCode::Current),
-        "the current one, after its migrations",
+        "current, with its migrations",
     ),
 ];
 
@@ -41,14 +42,15 @@ pub(crate) async fn respond(
     let client = ui_user.api_client.client();
     let planned = Plan::restore(&client, stack, &options(params)).await;
     let mut refusal = None;
-    let mut preview = Markup::default();
+    let mut preview = None;
+    let is_confirmed = is_submitted && params.get("do") != Some("preview");
     match planned {
         Err(error) => refusal = Some(Refusal::from(error)),
         Ok(plan) => {
-            let previewed = identify(ui_user, stack, &plan);
-            if is_submitted && params.get("previewed") != Some(previewed.as_str()) {
+            let previewed = identify(ui_user, stack, &plan, params);
+            if is_confirmed && params.get("previewed") != Some(previewed.as_str()) {
                 refusal = Some(outdated_preview());
-            } else if is_submitted {
+            } else if is_confirmed {
                 match plan.begin_restore(&client).await {
                     Ok(id) => {
                         return reply::redirect(&Subject::Operation(id).on(&stack_path(stack)));
@@ -56,17 +58,23 @@ pub(crate) async fn respond(
                     Err(error) => refusal = Some(error.into()),
                 }
             }
-            preview = confirmation(ui_user, &plan, params, &previewed);
+            preview = Some(confirmation(ui_user, stack, &plan, &previewed));
         }
     }
     let body = html! {
         p { "All services stop while the data is replaced. The replaced data is kept as a snapshot, from which this can be undone." }
-        (chooser(params))
-        @if let Some(refusal) = &refusal { p.refusal role="alert" { (message(&refusal.message)) } }
-        (preview)
-        p { a href=(stack_path(stack)) { "Cancel" } }
+        // One form, so that the confirmation submits the choices as they are on the screen.
+        form.confirm method="post" {
+            input type="hidden" name="token" value=(ui_user.token);
+            input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
+            (chooser(params))
+            @if let Some(refusal) = &refusal { p.refusal role="alert" { (message(&refusal.message)) } }
+            (preview.unwrap_or_else(|| cancel(stack)))
+        }
     };
-    Layout::of(ui_user, &title).answer(refusal.map_or(StatusCode::OK, |it| it.status), body)
+    Layout::of(ui_user, &title)
+        .below(&stack_path(stack))
+        .answer(refusal.map_or(StatusCode::OK, |it| it.status), body)
 }
 
 fn param<'a>(params: &'a Query, name: &str) -> &'a str {
@@ -89,18 +97,19 @@ fn options(params: &Query) -> ReleaseOptions {
 }
 
 /// Identifies a preview. The same restore has the same plan again afterwards, so its own operation outdates it.
-fn identify(ui_user: &UiUser, stack: &str, plan: &Plan) -> String {
+fn identify(ui_user: &UiUser, stack: &str, plan: &Plan, params: &Query) -> String {
     let state = ui_user.api_client.state();
     let operations = state
         .operations()
         .filter(|it| it.spec.stacks.contains(stack));
     let last = operations.map(|it| it.id).max().unwrap_or_default();
-    format!("{}-{last}", plan.preview.digest)
+    let choices = digest(&["id", "time", "code"].map(|name| param(params, name)));
+    format!("{}-{last}-{choices}", plan.preview.digest)
 }
 
 fn chooser(params: &Query) -> Markup {
     html! {
-        form.search {
+        p.tools.search {
             @match param(params, "id") {
                 "" => label { "Not after " input name="time" value=(param(params, "time")) placeholder="48h, or a time"; },
                 id => { input type="hidden" name="id" value=(id); }
@@ -111,12 +120,16 @@ fn chooser(params: &Query) -> Markup {
                     @for (value, _, label) in CODES { option value=(value) selected[value == param(params, "code")] { (label) } }
                 }
             }
-            button { "Preview" }
+            button name="do" value="preview" { "Preview" }
         }
     }
 }
 
-fn confirmation(ui_user: &UiUser, plan: &Plan, params: &Query, previewed: &str) -> Markup {
+fn cancel(stack: &str) -> Markup {
+    html! { a.button href=(stack_path(stack)) { "Cancel" } }
+}
+
+fn confirmation(ui_user: &UiUser, stack: &str, plan: &Plan, previewed: &str) -> Markup {
     let log = ProgressLog::default();
     if let Err(error) = plan.report(&mut ChangeLog::new(&log, DeployMode::DryRun, false)) {
         return html! { p.refusal { (message(&refusal_of(error.into()).message)) } };
@@ -133,20 +146,14 @@ fn confirmation(ui_user: &UiUser, plan: &Plan, params: &Query, previewed: &str) 
         section.card aria-labelledby="changes-heading" {
             h2 #changes-heading { "Planned changes" }
             p {
-                "Snapshot " code { (snapshot.id) } " of " (snapshot.time.whole_seconds()) " ("
+                "Snapshot " code { (snapshot.id) } " ("
                 (ago(snapshot.time, ui_user.api_client.now())) ", " (snapshot.cause_in_words()) ") replaces "
                 (links(volumes.iter().map(|it| it.name.as_str()), "volumes")) "."
             }
             (log.finish().render())
             @for loss in losses { p { strong { (loss) } } }
-            form method="post" {
-                input type="hidden" name="token" value=(ui_user.token);
-                input type="hidden" name="key" value=(ui_user.api_client.fresh_key());
-                input type="hidden" name="previewed" value=(previewed);
-                input type="hidden" name="id" value=(snapshot.id);
-                input type="hidden" name="code" value=(param(params, "code"));
-                button.main.removes { "Replace the data" }
-            }
+            input type="hidden" name="previewed" value=(previewed);
+            div.buttons { button.main.removes { "Replace the data" } (cancel(stack)) }
         }
     }
 }

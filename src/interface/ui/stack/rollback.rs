@@ -63,7 +63,9 @@ pub(crate) async fn respond(
         }
     };
     let status = refusal.map_or(StatusCode::OK, |it| it.status);
-    Layout::of(ui_user, &title).answer(status, body)
+    Layout::of(ui_user, &title)
+        .below(&stack_path(stack))
+        .answer(status, body)
 }
 
 async fn run(

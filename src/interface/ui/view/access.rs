@@ -120,7 +120,10 @@ fn join(ctx: &ViewContext, cluster: &Cluster) -> Markup {
     html! {
         @for (role, token, rotation) in standard_tokens {
             p { "To add a " (role) ", run this command on the host:" }
-            pre tabindex="0" { "swarmr join --token " (token) " " (address) }
+            details.token {
+                summary { "Show the " (role) "'s command" }
+                pre tabindex="0" { "swarmr join --token " (token) " " (address) }
+            }
             p.buttons { (button(ctx.role, &rotation, &role.to_string())) }
         }
         @if !ctx.state.tokens().is_empty() {

@@ -39,7 +39,7 @@ fn row(ctx: &ViewContext, service: &Service) -> Markup {
                 @else if service.job.is_none() { (tasks_state(ctx, service)) (trouble(ctx, service)) }
                 @else if runs.is_empty() { "none yet" }
                 @else { ul { @for run in runs.iter().take(RECENT_RUNS) { li { (run_line(ctx, service, run)) } } } }
-                @if service.is_skipped() && failure.is_none() { p.next { "Skipped by a rollback or a rotation." } }
+                @if service.is_skipped() && failure.is_none() { p.next { "Skipped by a rollback or a rotation. Neither undoes what its earlier runs did to the data." } }
             }
             td {
                 div.buttons {

@@ -52,6 +52,7 @@ fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMe
             now: (metric.read)(&now),
             samples: &samples,
             length,
+            step: None,
             min_y_max: metric.least,
             write: metric.write,
         };

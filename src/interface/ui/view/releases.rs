@@ -99,7 +99,8 @@ pub(super) fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRel
     let mut later = history
         .flat_map(|it| &it.releases)
         .filter(|it| it.number > release.release);
-    let is_target = release.status != ReleaseStatus::Failed && later.any(|it| !it.was_rolled_back);
+    let is_target = release.status != ReleaseStatus::Failed
+        && later.any(|it| !it.was_rolled_back && !it.is_rotation);
     let number = release.release.to_string();
     html! {
         @if may_change(ctx, stack) && is_target {

@@ -5,6 +5,7 @@ use swarmr_api_types::alert_kind::{ROUTE_ERRORS, ROUTE_SLOW};
 use swarmr_api_types::format::familiar_image;
 use swarmr_api_types::route_stats::{PATH_COLUMNS, PathRequests, RouteStats, path_cells};
 use swarmr_api_types::uri::encode;
+use swarmr_spec::Nanos;
 use swarmr_state::Alert;
 
 use super::NotFound;
@@ -99,7 +100,11 @@ fn charts(ctx: &ViewContext, stats: &RouteStats) -> Markup {
     } else {
         ("Last 24 hours", "hour", "Last hour")
     };
-    let marks = stats.release_positions();
+    // The axis ends now, and not with the last step, which is unfinished.
+    let length = (stats.until - stats.since).max(Nanos(1));
+    let stretch = stats.length().0 as f64 / length.0 as f64;
+    let positions = stats.release_positions().into_iter();
+    let marks = Vec::from_iter(positions.map(|it| (it * stretch).min(1.0)));
     let charts = stats
         .series()
         .into_iter()
@@ -110,7 +115,8 @@ fn charts(ctx: &ViewContext, stats: &RouteStats) -> Markup {
                 title: series.title,
                 now: None,
                 samples: &series.values,
-                length: stats.length(),
+                length,
+                step: Some(Nanos::from_secs(stats.step_s.into())),
                 min_y_max: series.least,
                 write: series.write,
             };

@@ -35,6 +35,7 @@ pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
             samples: &samples,
             length,
             // Scale the axis to the highest possible replica count.
+            step: None,
             min_y_max: autoscale.widest().max.max(1) as f64,
             write: number,
         };

@@ -72,20 +72,11 @@ pub(super) fn render(
 
 fn release(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Entry {
     let number = release.release;
-    let stored = ctx
-        .state
-        .stack_history(stack)
-        .and_then(|it| it.release(number));
-    let cause = if stored.is_some_and(|it| it.is_rotation) {
-        "rotation".to_owned()
-    } else {
-        release.cause()
-    };
     Entry {
         at: release.created_at,
         what: html! {
             (release_link(stack, number, &format!("Release {number}")))
-            p.detail { (cause) " by " (release.author) @if let Some(git) = &release.git { ", " code { (git.short()) } } }
+            p.detail { (release.cause()) " by " (release.author) @if let Some(git) = &release.git { ", " code { (git.short()) } } }
         },
         status: releases::status_with_reason(release),
         action: releases::rollback_button(ctx, stack, release),
