@@ -109,8 +109,8 @@ pub fn check(
     let conflict = |problem: String| RequestError::Conflict(api.conceal(&problem));
     check_users(state, &request.work).map_err(conflict)?;
     let spec = request_spec(api, state, request);
-    let release = request.release.as_ref().map(|it| &it.commit);
-    let obstacle = state.restart_obstacle(&spec, release, api.control.cluster_time(state));
+    let release = request.release.as_ref().and_then(OperationRelease::commit);
+    let obstacle = state.restart_obstacle(&spec, release.as_ref(), api.control.cluster_time(state));
     obstacle.map_or(Ok(None), |problem| Err(conflict(problem)))
 }
 

@@ -77,9 +77,11 @@ pub async fn plan(
         }
         draft.note_outage();
         let (preview, restore) = draft.finish();
+        let release = commit.map(|commit| OperationRelease::new(&commit, rerun));
         let request = OperationRequest {
             stack: Some(stack.to_owned()),
-            release: commit.map(|commit| OperationRelease { commit, rerun }),
+            release: release.transpose().map_err(|error| {
+RequestError::Conflict(format!("cannot encode the release: {error}"))})?,
             timeout: options.timeout,
             ..OperationRequest::new(Work::Restore(restore))
         };

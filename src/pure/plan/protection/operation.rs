@@ -90,9 +90,11 @@ impl<'a> Planner<'a> {
     /// A node may have been drained or changed since the request was checked.
     fn refusal(&self) -> Option<OperationStep> {
         let VolumeOperation { spec, release, .. } = self.operation;
-        let release = release.as_ref().map(|it| &it.commit);
+        let release = release.as_ref().and_then(|it| it.commit());
         Some(OperationStep::Fail {
-            error: self.state.restart_obstacle(spec, release, self.now)?,
+            error: self
+                .state
+                .restart_obstacle(spec, release.as_ref(), self.now)?,
             kind: WorkErrorKind::Conflict,
         })
     }

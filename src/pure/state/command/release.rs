@@ -8,8 +8,10 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec};
 
 use super::{Op, ServiceChange};
+use crate::encoding::codec::{self, EncodeError};
 use crate::objects::release::ReleaseOrigin;
 use crate::objects::release_progress::{Baseline, ReleaseFailure, StackObject};
+use crate::objects::volume::OperationRelease;
 
 /// The content of [`Op::AdvanceRelease`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -128,5 +130,17 @@ impl Op {
 impl ReleaseCommit {
     pub fn written_services(&self) -> impl Iterator<Item = (ServiceId, &ServiceSpec)> {
         self.effects.iter().filter_map(Op::written_service)
+    }
+}
+
+impl OperationRelease {
+    pub fn new(commit: &ReleaseCommit, rerun: BTreeSet<ServiceId>) -> Result<Self, EncodeError> {
+        let encoded = SecretPayload::new(codec::encode(commit)?);
+        Ok(Self { encoded, rerun })
+    }
+
+    /// `apply` records no release for which this is `None`.
+    pub fn commit(&self) -> Option<ReleaseCommit> {
+        codec::decode(self.encoded.expose()).ok()
     }
 }

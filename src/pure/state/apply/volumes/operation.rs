@@ -9,7 +9,7 @@ use super::volume_error;
 use crate::State;
 use crate::apply::Applied;
 use crate::apply::service_actions::start_restart;
-use crate::command::{Op, Reply};
+use crate::command::{Op, ReleaseCommit, Reply};
 use crate::objects::protection::FailoverPlan;
 use crate::objects::rejected::Rejected;
 use crate::objects::release_progress::StackObject;
@@ -107,9 +107,10 @@ impl State {
             self.check_no_operation(&spec.work)?;
         }
         if let Some(release) = &release {
-            let stack = &release.commit.stack;
+            let commit = commit_of(release)?;
+            let stack = &commit.stack;
             self.check_no_blocking_operation(stack)?;
-            self.check_stack_unchanged(&release.commit)?;
+            self.check_stack_unchanged(&commit)?;
             if self.active_release(stack).is_some() {
                 self.supersede_release(at, stack, "a restore has replaced it".to_owned());
                 self.touched.mark_all_assignments(index);
@@ -456,7 +457,7 @@ impl State {
         operation: &mut VolumeOperation,
         release: &OperationRelease,
     ) -> Result<(), Rejected> {
-        let mut commit = release.commit.clone();
+        let mut commit = commit_of(release)?;
         let mut started = BTreeSet::new();
         for effect in &mut commit.effects {
             started.extend(self.started_by(effect));
@@ -726,6 +727,11 @@ fn in_progress(operation: &VolumeOperation) -> String {
         operation.spec.work.noun(),
         operation.id
     )
+}
+
+fn commit_of(release: &OperationRelease) -> Result<ReleaseCommit, Rejected> {
+    let unreadable = || conflict("the release of the restore cannot be decoded".to_owned());
+    release.commit().ok_or_else(unreadable)
 }
 
 const fn conflict(problem: String) -> Rejected {

@@ -21,11 +21,11 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::VolumeAction;
 use crate::State;
-use crate::command::ReleaseCommit;
 use crate::objects::release_progress::ReleaseFailure;
 use crate::objects::service::Service;
 
@@ -193,9 +193,10 @@ pub struct GroupFailover {
     pub snapshot_at: Timestamp,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationRelease {
-    pub commit: ReleaseCommit,
+    /// Encoded like a staged commit, because it consists of commands.
+    pub encoded: SecretPayload,
     /// The migrations that run again although the release does not run them.
     pub rerun: BTreeSet<ServiceId>,
 }
