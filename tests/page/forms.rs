@@ -300,7 +300,7 @@ async fn viewers_get_no_forms() {
     form.client = &viewer;
     let form = form.with(&[("token", &viewer.token().await)]);
     let refused = text(&form.press("apply").await.expect(403));
-    assert_shows(&refused, &["requires the operator role"]);
+    assert_shows(&refused, &["needs the role operator"]);
     assert_eq!(stored(&server, "web"), before);
 }
 

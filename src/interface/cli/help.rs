@@ -204,7 +204,7 @@ mod tests {
         for text in [
             "\nCommon commands:\n  init  ",
             "\nWorkloads:\n  run  ",
-            "\n  service     Manage services\n",
+            "\n  service      Manage services\n",
             "\n  ui  ",
             "--socket",
             "Exit codes:",

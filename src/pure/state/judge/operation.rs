@@ -10,6 +10,7 @@ use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use super::convergence::{Convergence, Phase, blocking_service, held_service};
+use crate::command::ReleaseCommit;
 use crate::objects::task::TaskState;
 use crate::objects::volume::{
     Member, MemberRole, MemberStage, Members, OperationPhase, OperationSpec, VolumeOperation, Work,
@@ -44,8 +45,9 @@ impl State {
     pub fn declaring_stack(&self, volume: &str) -> Option<String> {
         let releases = self
             .active_operations()
-            .filter_map(|it| it.release.as_ref());
-        let pending = releases.flat_map(|it| it.commit.written_services());
+            .filter_map(|it| it.release.as_ref()?.commit());
+        let commits = Vec::from_iter(releases);
+        let pending = commits.iter().flat_map(ReleaseCommit::written_services);
         let users = self.volume_users(volume).into_iter();
         let present = users.map(|(service, _)| &*service.spec);
         let mut specs = pending.map(|(_, spec)| spec).chain(present);
@@ -287,6 +289,12 @@ impl State {
             if member.stage <= MemberStage::Held {
                 it.phase = Phase::AwaitingDependency;
                 "waiting for the services that it depends on".clone_into(&mut it.detail);
+            } else if matches!(it.phase, Phase::CrashLooping(_))
+                && (it.task).is_some_and(|exited| exited.status.applied_at <= operation.since)
+            {
+                // A task that follows its volume inherits the failures on the other node.
+                it.phase = Phase::Starting;
+                "its tasks are starting".clone_into(&mut it.detail);
             } else if (is_held && member.stage == MemberStage::Serving)
                 || (has_failed
                     && member.role == MemberRole::Repeated
