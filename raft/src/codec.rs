@@ -6,7 +6,7 @@ use std::time::Duration;
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
 use serde::de::DeserializeOwned;
@@ -39,8 +39,8 @@ pub(crate) struct Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RequestBody {
     Append(AppendEntriesRequest<TypeConfig>),
-    Vote(VoteRequest<TypeConfig>),
-    PreVote(VoteRequest<TypeConfig>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     Transfer(TransferLeaderRequest<TypeConfig>),
     Snapshot(SnapshotChunk),
     ReadIndex,
@@ -63,6 +63,65 @@ pub(crate) enum RequestBody {
     },
     /// Gives the caller's address to a member that has refused it, and may not know it.
     Introduce(Member),
+}
+
+/// A request for a vote or a pre-vote. openraft's own type has a layout that 0.3.0 cannot read.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Candidacy {
+    pub(crate) vote: Vote,
+    pub(crate) last_log_id: Option<LogId>,
+    /// Whether the leader has asked the candidate to take over, which ends that leader's lease.
+    pub(crate) is_transfer: bool,
+}
+
+impl From<VoteRequest<TypeConfig>> for Candidacy {
+    fn from(request: VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            is_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+}
+
+/// The outcome of an append request, without the log IDs that the sender knows.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    Success,
+    /// No member sends this, but the later variants are numbered after it.
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendResponse {
+    /// Returns the result of a request that follows `previous` and ends at `last`, or `None` if
+    /// this cannot be the response to it.
+    pub(crate) fn into_result(
+        self,
+        previous: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Option<AppendResult<TypeConfig>> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(taken) => Ok(taken),
+            Self::Conflict => Err(AppendError::Conflict {
+                log_id: previous?,
+                hint: None,
+            }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
+    }
 }
 
 /// A read index that a quorum has confirmed.
@@ -98,7 +157,7 @@ pub(crate) struct SnapshotChunk {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(AppendResponse),
     Vote(VoteResponse<TypeConfig>),
     Transfer {
         accepted: bool,
@@ -226,6 +285,46 @@ mod tests {
             0,    // no commit position
         ];
         assert_eq!(&bytes[..], &expected[..]);
+    }
+
+    #[test]
+    fn election_wire_format_is_stable() {
+        let (vote, last) = (Vote::new(4, 1), Some(log_id(3, 2, 7)));
+        let leader = Vote::new_committed(3, 2);
+        for (from, flag) in [(None, 0), (Some(leader), 1)] {
+            let mut request = VoteRequest::<TypeConfig>::new(vote, last);
+            request.leadership_transfer_from = from;
+            let bytes = encode(&RequestBody::Vote(request.into())).unwrap();
+            assert_eq!(bytes[..], [1, 1, 4, 1, 0, 1, 3, 2, 7, flag]);
+        }
+        let bytes = encode(&Response::Vote(VoteResponse::new(vote, last, true))).unwrap();
+        assert_eq!(bytes[..], [1, 1, 4, 1, 0, 1, 1, 3, 2, 7]);
+        let transfer = TransferLeaderRequest::new(leader, 1, last);
+        let bytes = encode(&RequestBody::Transfer(transfer)).unwrap();
+        assert_eq!(bytes[..], [1, 3, 3, 2, 1, 1, 1, 3, 2, 7]);
+    }
+
+    #[test]
+    fn append_response_wire_format_is_stable() {
+        let (previous, last) = (log_id(2, 1, 6), Some(log_id(3, 1, 7)));
+        let conflict = AppendError::Conflict {
+            log_id: previous,
+            hint: None,
+        };
+        let cases: [(AppendResult<TypeConfig>, &[u8]); 3] = [
+            (Ok(last), &[1, 0, 0]),
+            (Err(conflict), &[1, 0, 2]),
+            (
+                Err(AppendError::HigherVote(Vote::new(4, 2))),
+                &[1, 0, 3, 4, 2, 0],
+            ),
+        ];
+        for (result, expected) in cases {
+            let response = AppendResponse::from(result.clone());
+            assert_eq!(encode(&Response::Append(response)).unwrap(), expected);
+            assert_eq!(response.into_result(Some(previous), last), Some(result));
+        }
+        assert_eq!(AppendResponse::Conflict.into_result(None, last), None);
     }
 
     #[test]

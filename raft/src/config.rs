@@ -151,10 +151,12 @@ impl Config<DiskPath> {
         let longest = self.timing.with_lease_at_least(Timing::ADAPTIVE_LEASE_MAX);
         let config = openraft::Config {
             cluster_name: "raft".into(),
-            // With ticks disabled, openraft uses the intervals below only as timeouts for
+            // With its timers disabled, openraft uses the intervals below only as timeouts for
             // heartbeats and vote requests, and for its own leader lease. They cannot change later,
             // so they are upper bounds. `network` and `quorum_contact` apply the timing in use.
             enable_tick: false,
+            // Its election timer would bypass the pre-vote and the rules in `integrity`.
+            enable_elect: false,
             heartbeat_interval: millis(longest.lease),
             election_timeout_min: millis(longest.election_max).saturating_sub(1),
             election_timeout_max: millis(longest.election_max),

@@ -1,8 +1,8 @@
 //! The heartbeat and election timers.
 //!
-//! openraft's own timers are disabled for two reasons. They poll the clock several times per
-//! heartbeat, which would be most of an idle member's CPU use. They also delay failover, because a
-//! follower waits a second lease period after the leader's lease expires.
+//! openraft's own timers are disabled for two reasons. Their intervals are fixed at startup. They
+//! also delay failover, because a follower waits a second lease period after the leader's lease
+//! expires.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -11,14 +11,13 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::VoteRequest;
 use openraft::type_config::TypeConfigExt as _;
 use openraft::vote::RaftVote as _;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::codec::{RequestBody, Response};
+use crate::codec::{Candidacy, RequestBody, Response};
 use crate::integrity::SharedGuard;
 use crate::leader_contact::LeaderContact;
 use crate::member::{Member, MemberId};
@@ -275,7 +274,6 @@ impl ElectionTimer {
         let others = status.members.iter().filter(|member| member.id != self.id);
         let ask = |member: Member, pause: Duration| {
             let network = network.clone();
-            let request = request.clone();
             let timing = timing.clone();
             async move {
                 tokio::time::sleep(pause).await;
@@ -314,7 +312,7 @@ impl ElectionTimer {
         Some(true)
     }
 
-    fn request(&self) -> VoteRequest<TypeConfig> {
+    fn request(&self) -> Candidacy {
         let server = self.consensus.server_metrics();
         let data = self.consensus.data_metrics();
         let term = server.borrow_watched().vote.leader_id.term + 1;
@@ -322,8 +320,12 @@ impl ElectionTimer {
             term,
             node_id: self.id,
         };
-        let last = data.borrow_watched().last_log;
-        VoteRequest::new(Vote::from_leader_id(candidate, false), last)
+        let last_log_id = data.borrow_watched().last_log;
+        Candidacy {
+            vote: Vote::from_leader_id(candidate, false),
+            last_log_id,
+            is_transfer: false,
+        }
     }
 
     fn contact(&self) -> MutexGuard<'_, LeaderContact> {

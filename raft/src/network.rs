@@ -15,13 +15,13 @@ use openraft::alias::SnapshotOf;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::watch;
 
 use crate::appends;
-use crate::codec::{self, Refusal, Request, RequestBody, Response, SnapshotChunk};
+use crate::codec::{self, AppendResponse, Refusal, Request, RequestBody, Response, SnapshotChunk};
 use crate::config::Timing;
 use crate::integrity::Integrity;
 use crate::member::{Member, MemberId};
@@ -240,7 +240,17 @@ impl Link {
     pub(crate) async fn append(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let (previous, last) = (request.prev_log_id, appends::last(&request));
+        let response = self.append_call(request).await?;
+        let result = response.into_result(previous, last);
+        result.ok_or_else(|| unreachable(CallError::Mismatch))
+    }
+
+    async fn append_call(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResponse, RPCError<TypeConfig>> {
         if self.appends == CallKind::Heartbeat
             && let Some(next_in) = self.network.timing.quiescence().quiet_interval()
         {
@@ -269,15 +279,12 @@ impl Link {
         &self,
         heartbeat: AppendEntriesRequest<TypeConfig>,
         next_in: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResponse, RPCError<TypeConfig>> {
         let timing = &self.network.timing;
         let request = RequestBody::QuietHeartbeat { heartbeat, next_in };
         let deadline = self.timing().lease;
         let outcome = self.ask(CallKind::Heartbeat, request, deadline).await;
-        if !matches!(
-            outcome,
-            Ok(Response::Append(AppendEntriesResponse::Success))
-        ) {
+        if !matches!(outcome, Ok(Response::Append(AppendResponse::Success))) {
             timing.quiescence().wake();
         }
         match outcome.map_err(unreachable)? {
@@ -344,7 +351,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.append(request).await
     }
 
@@ -364,7 +371,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(RequestBody::Vote(request)).await
+        self.vote_call(RequestBody::Vote(request.into())).await
     }
 
     async fn pre_vote(
@@ -372,7 +379,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(RequestBody::PreVote(request)).await
+        self.vote_call(RequestBody::PreVote(request.into())).await
     }
 
     async fn full_snapshot(

@@ -308,9 +308,16 @@ async fn build(
 async fn publish_status(consensus: Consensus, status: watch::Sender<Status>) {
     let metrics = consensus.metrics();
     let mut changes = consensus.server_metrics();
+    let mut published = None;
     loop {
-        // openraft updates both sets of metrics together, on this thread.
-        status.send_replace(Status::from_metrics(&metrics.borrow_watched()));
+        let mut server = changes.borrow_watched().clone();
+        // Every message from the leader changes this, and would wake all subscribers.
+        server.last_leader_contact = None;
+        if published.as_ref() != Some(&server) {
+            published = Some(server);
+            // openraft updates both sets of metrics together, on this thread.
+            status.send_replace(Status::from_metrics(&metrics.borrow_watched()));
+        }
         if changes.changed().await.is_err() {
             break;
         }

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{Fatal, Infallible, RaftError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
 
 use crate::clock;
 use crate::codec::{
-    self, CodecError, LogStatus, Refusal, Request, RequestBody, Response, SnapshotChunk,
+    self, AppendResponse, Candidacy, CodecError, LogStatus, Refusal, Request, RequestBody,
+    Response, SnapshotChunk,
 };
 use crate::error::ReadError;
 use crate::integrity::{Fit, SharedGuard};
@@ -36,7 +37,7 @@ pub(crate) struct Server {
     pub(crate) guard: SharedGuard,
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// No vote is granted before this time. After a restart, a leader's lease may still rely on
-    /// this member's earlier acknowledgement, which openraft does not persist.
+    /// this member's earlier acknowledgement.
     pub(crate) no_votes_before: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
     pub(crate) contact: Arc<Mutex<LeaderContact>>,
@@ -193,14 +194,12 @@ impl Server {
         }
         let _unanswered = PendingResponseGuard::new(self);
         let response = self.consensus.append_entries(append).await;
-        let response = response.map_err(refusal)?;
+        let response = AppendResponse::from(response.map_err(refusal)?);
         self.record_leader_message(from, &response, quiet_for);
         match response {
-            AppendEntriesResponse::Success => {
-                self.guard.update(|guard| guard.matched(ballot, last))
-            }
+            AppendResponse::Success => self.guard.update(|guard| guard.matched(ballot, last)),
             // A heartbeat carries the ID of the last entry that this member acknowledged.
-            AppendEntriesResponse::Conflict if is_heartbeat => {
+            AppendResponse::Conflict if is_heartbeat => {
                 self.guard.update(|guard| guard.found_missing(ballot, last));
             }
             _ => {}
@@ -212,12 +211,12 @@ impl Server {
     fn record_leader_message(
         &self,
         from: MemberId,
-        response: &AppendEntriesResponse<TypeConfig>,
+        response: &AppendResponse,
         quiet_for: Option<Duration>,
     ) {
         let mut contact = self.contact();
         let now = clock::now();
-        if matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        if matches!(response, AppendResponse::HigherVote(_)) {
             return contact.on_message_rejected(from, now);
         }
         if quiet_for.is_none() && contact.check_due().is_some() {
@@ -228,25 +227,29 @@ impl Server {
 
     /// Handles a vote request, and refuses it if a leader's lease may rely on this member.
     /// openraft's own lease check would refuse votes for too long, because its lease equals its
-    /// vote timeout. The request is therefore marked as a leadership transfer, which bypasses that
-    /// check.
+    /// vote timeout. The request is therefore marked as a transfer from the leader that this
+    /// member follows, which bypasses that check.
     async fn vote(
         &self,
         from: MemberId,
-        mut request: VoteRequest<TypeConfig>,
+        request: Candidacy,
     ) -> Result<VoteResponse<TypeConfig>, Refusal> {
         let received_at = clock::now();
-        let is_transfer = request.leadership_transfer;
         self.wake_for_candidate();
         self.check_may_vote(&request)?;
-        request.leadership_transfer = true;
-        let response = self.consensus.vote(request).await.map_err(refusal)?;
+        let followed = self.consensus.server_metrics().borrow_watched().vote;
+        let as_transfer = VoteRequest {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            leadership_transfer_from: Some(followed),
+        };
+        let response = self.consensus.vote(as_transfer).await.map_err(refusal)?;
         if response.vote_granted {
             let mut contact = self.contact();
             // A leader's message that arrived meanwhile may have been acknowledged before the vote
             // was cast, which renews that leader's lease. Do not report the vote to the candidate
             // in that case.
-            if !is_transfer && !contact.is_silent_since(received_at) {
+            if !request.is_transfer && !contact.is_silent_since(received_at) {
                 return Err(Refusal::NotNow);
             }
             contact.yield_to_candidate(from > self.id, clock::now() + self.timing.current().lease);
@@ -259,11 +262,12 @@ impl Server {
     async fn handle_pre_vote(
         &self,
         from: MemberId,
-        request: VoteRequest<TypeConfig>,
+        request: Candidacy,
     ) -> Result<VoteResponse<TypeConfig>, Refusal> {
         self.wake_for_candidate();
         self.check_may_vote(&request)?;
         let last = request.last_log_id;
+        let request = VoteRequest::new(request.vote, last);
         let mut response = self.consensus.pre_vote(request).await.map_err(refusal)?;
         response.vote_granted = last >= response.last_log_id;
         let mut contact = self.contact();
@@ -285,12 +289,12 @@ impl Server {
         self.wake_since(since.unwrap_or(now));
     }
 
-    fn check_may_vote(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Refusal> {
+    fn check_may_vote(&self, request: &Candidacy) -> Result<(), Refusal> {
         self.guard
             .get()
             .admit_candidate(request.vote.leader_id, request.last_log_id)?;
         let now = clock::now();
-        let has_leader = !request.leadership_transfer && self.has_live_leader(&self.contact(), now);
+        let has_leader = !request.is_transfer && self.has_live_leader(&self.contact(), now);
         if now < self.no_votes_before || has_leader {
             return Err(Refusal::NotNow);
         }

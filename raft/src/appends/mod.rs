@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::AppendEntriesRequest;
 
 use crate::network::Link;
 use crate::types::{LogId, TypeConfig};
@@ -25,7 +25,8 @@ const MAX_IN_FLIGHT: usize = 4;
 const LINGER: Duration = Duration::from_millis(1);
 
 type Request = AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(crate) type AppendResult =
+    Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 struct Appends<'a, S> {
     link: &'a Link,
@@ -143,7 +144,7 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
 }
 
 /// Returns the last log ID that the follower is known to have once it accepts `request`.
-fn last(request: &Request) -> Option<LogId> {
+pub(crate) fn last(request: &Request) -> Option<LogId> {
     let entry = request.entries.last();
     entry.map(|entry| entry.log_id).or(request.prev_log_id)
 }
@@ -158,18 +159,9 @@ async fn next(requests: Option<&mut (impl Stream<Item = Request> + Unpin)>) -> O
 
 async fn send_append(link: &Link, number: u64, request: Request) -> CompletedAppend {
     let had_entries = !request.entries.is_empty();
-    let before = request.prev_log_id;
     let last = last(&request);
-    let (reply, is_fully_accepted) = match link.append(request).await {
-        Ok(response) => {
-            let is_partial =
-                matches!(&response, AppendEntriesResponse::PartialSuccess(taken) if *taken != last);
-            let result = response.into_stream_result(before, last);
-            let is_fully_accepted = result.is_ok() && !is_partial;
-            (Ok(result), is_fully_accepted)
-        }
-        Err(error) => (Err(error), false),
-    };
+    let reply = link.append(request).await;
+    let is_fully_accepted = matches!(&reply, Ok(Ok(taken)) if *taken == last);
     CompletedAppend {
         number,
         last,

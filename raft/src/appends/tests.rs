@@ -26,7 +26,7 @@ struct Call {
 
 impl Call {
     fn succeed(self) {
-        let reply = codec::Response::Append(AppendEntriesResponse::Success);
+        let reply = codec::Response::Append(codec::AppendResponse::Success);
         self.reply.send(Ok(codec::encode(&reply).unwrap())).unwrap();
     }
 }

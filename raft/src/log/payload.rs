@@ -142,6 +142,9 @@ impl<'a> Reader<'a> {
             for _ in 0..self.count(what)? {
                 config.insert(self.number(what)?);
             }
+            if config.is_empty() {
+                return Err(Malformed(what));
+            }
             configs.push(config);
         }
         let mut nodes = BTreeMap::new();
@@ -221,6 +224,12 @@ mod tests {
         for len in 0..bytes.len() {
             assert!(decode_membership(&bytes[..len]).is_err(), "{len}");
         }
+    }
+
+    #[test]
+    fn empty_set_of_voters_is_rejected() {
+        let bytes = [1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+        assert_eq!(decode_membership(&bytes), Err(Malformed("membership")));
     }
 
     #[test]

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::VoteRequest;
 use tokio::time::{Instant, timeout};
 
 use super::cluster::{Cluster, TIMING};
@@ -15,7 +14,7 @@ use super::network::RunningMember;
 use super::observer::Observer;
 use super::registers::Change;
 use super::steps::{self, Process, pause};
-use crate::codec::{self, Request, RequestBody, Response};
+use crate::codec::{self, Candidacy, Request, RequestBody, Response};
 use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 
@@ -296,7 +295,11 @@ async fn would_vote(up: &RunningMember, last: Option<LogId>) -> Result<bool, Str
     let request = codec::encode(&Request {
         to: 2,
         from: 3,
-        ask: RequestBody::PreVote(VoteRequest::new(vote, last)),
+        ask: RequestBody::PreVote(Candidacy {
+            vote,
+            last_log_id: last,
+            is_transfer: false,
+        }),
     });
     let request = request.map_err(|error| error.to_string())?;
     let raft = up.raft.clone();

@@ -91,6 +91,29 @@ fn idle_leader_sends_one_heartbeat_a_second_until_the_next_write() {
 }
 
 #[test]
+fn heartbeats_and_writes_wake_no_subscriber_on_a_follower() {
+    simulate_quiet(|cluster| async move {
+        let mut status = find(&cluster, 2)?.raft.watch();
+        status.mark_unchanged();
+        write(&find(&cluster, 1)?).await?;
+        become_quiet(&cluster).await?;
+        assert!(!status.has_changed().unwrap());
+        Ok(())
+    });
+}
+
+#[test]
+fn isolated_follower_never_raises_its_term() {
+    simulate_quiet(|cluster| async move {
+        cluster.network.cut([(3, 1), (1, 3), (3, 2), (2, 3)]);
+        // Longer than openraft's own lease and election timeout together.
+        sleep(Duration::from_secs(60)).await;
+        assert_no_election(&cluster);
+        Ok(())
+    });
+}
+
+#[test]
 fn reads_wake_a_quiet_leader() {
     simulate_quiet(|cluster| async move {
         for id in [1, 2] {
