@@ -181,6 +181,13 @@ fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Res
     for _ in 0..6 {
         fail()?;
     }
+    shop.refused(
+        "rollback --data --to 1 --yes",
+        4,
+        "before the first attempt",
+    )?;
+    let plan = shop.ok("stack restore shop --dry-run")?;
+    assert!(plan.contains("is newer, but was taken after"), "{plan}");
     choose("first")?;
     shop.expect("shop", "1", 1)?;
 
@@ -194,6 +201,10 @@ fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Res
     fail()?;
     shop.write("shop", "newest")?;
     shop.upgrade()?;
+    // A success ends the time in which the data belongs to no release.
+    shop.ok("stack snapshot create shop")?;
+    let plan = shop.ok("stack restore shop --dry-run")?;
+    assert!(!plan.contains("half migrated"), "{plan}");
     choose("last")?;
     shop.expect("shop", "newest", 1)
 }

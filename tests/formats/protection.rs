@@ -129,6 +129,7 @@ fn backup_snapshot() -> BackupSnapshot {
         time: SNAPSHOT_AT,
         volumes: [volume()].into(),
         is_partial: true,
+        is_mid_release: true,
         release: Some(ReleaseStamp {
             number: 3,
             created_at: Timestamp(1_000),

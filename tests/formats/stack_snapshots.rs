@@ -20,6 +20,7 @@ pub(super) fn snapshot() -> StackSnapshot {
         taken_at: Timestamp(1_000),
         cause: SnapshotCause::BeforeRelease,
         release: Some(2),
+        is_mid_release: true,
         volumes: [("shop_rows".to_owned(), node(1))].into(),
     }
 }

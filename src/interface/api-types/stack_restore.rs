@@ -21,6 +21,10 @@ pub struct Snapshot {
     /// The release that served, if the stack's history has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<u64>,
+    /// Whether it was taken after a release's job had started and before a release succeeded, so that its data
+    /// may be half migrated. It is never restored by default.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mid_release: bool,
     /// The destination of a backup.
     #[serde(skip_serializing_if = "is_default")]
     pub destination: String,

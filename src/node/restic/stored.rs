@@ -31,6 +31,7 @@ const MEMBER: &str = "member=";
 const RELEASE: &str = "release=";
 const RELEASE_CREATED: &str = "release-created=";
 const PARTIAL: &str = "partial";
+const MID_RELEASE: &str = "mid-release";
 const ROUTINE: &str = "routine";
 const EMPTY: &str = "empty";
 const RESTORED: &str = "restored";
@@ -126,6 +127,7 @@ impl BackupLabel {
             let members = snapshot.volumes.iter();
             tags.extend(members.map(|name| format!("{MEMBER}{name}")));
             tags.extend(snapshot.is_partial.then(|| PARTIAL.to_owned()));
+            tags.extend(snapshot.is_mid_release.then(|| MID_RELEASE.to_owned()));
             if let Some(release) = snapshot.release {
                 tags.push(format!("{RELEASE}{}", release.number));
                 tags.push(format!("{RELEASE_CREATED}{}", release.created_at));
@@ -230,6 +232,7 @@ impl Tags {
             time,
             volumes: self.all(MEMBER).map(str::to_owned).collect(),
             is_partial: self.has(PARTIAL),
+            is_mid_release: self.has(MID_RELEASE),
             release: release.map(|(number, created_at)| ReleaseStamp { number, created_at }),
         })
     }

@@ -23,6 +23,7 @@ pub(super) async fn capture(control: &dyn Control, stack: &str, run: u64) -> Pro
     let mut snapshot = None;
     if !volumes.is_empty() {
         let id = request.id.clone();
+        let was_mid_release = snapshots::is_mid_release(control, stack);
         match snapshots::capture(control, request).await {
             Ok(Captured { taken_at }) => {
                 let state = control.local_state();
@@ -33,6 +34,7 @@ pub(super) async fn capture(control: &dyn Control, stack: &str, run: u64) -> Pro
                     is_partial: !state.backed_up_volumes(stack).is_subset(&volumes),
                     volumes,
                     release: serving_release(control, &state, stack),
+                    is_mid_release: was_mid_release || snapshots::is_mid_release(control, stack),
                 });
             }
             Err(error) => {

@@ -301,12 +301,14 @@ impl<'a> Restorer<'a> {
                 volumes.insert(volume.clone(), *node);
             }
         }
+        let now = self.worker.api.control.cluster_time(state);
         (!volumes.is_empty()).then(|| StackSnapshot {
             id: self.restore.keep_as.clone(),
             stack: stack.to_owned(),
             taken_at: operation.since,
             cause: SnapshotCause::Replaced,
-            release: state.serving_release(stack, self.worker.api.control.cluster_time(state)),
+            release: state.serving_release(stack, now),
+            is_mid_release: state.is_mid_release(stack, now),
             volumes,
         })
     }

@@ -14,6 +14,8 @@ use crate::request::{RequestContext, RequestError};
 use crate::snapshots;
 use crate::volumes::stored_snapshots::{StoredSnapshot, stored_snapshots};
 
+const MID_RELEASE: &str = "was taken after the job of a release had started and before a release succeeded, so its data may be half migrated";
+
 /// The data that a user asks for.
 #[derive(Debug, Clone, Copy)]
 pub enum Wanted<'a> {
@@ -211,7 +213,11 @@ pub async fn choose(
                 "stack {stack} has no services; deploy it, and then restore its data"
             )));
         }
-        Wanted::BeforeRelease { to } => Source::kept(&state, before_release(&state, stack, to)?),
+        Wanted::BeforeRelease { to } => {
+            let snapshot = before_release(&state, stack, to)?;
+            check_not_retry(&state, snapshot)?;
+            Source::kept(&state, snapshot)
+        }
         Wanted::Selected {
             selector,
             destination,
@@ -255,18 +261,11 @@ fn before_release<'a>(
     let number = last.number;
     let id = last.snapshot.as_ref();
     if let Some((first, earlier)) = state.first_attempt(stack) {
-        let choice = |snapshot: &StackSnapshot, which: &str, release: u64| {
-            format!(
-                "`swarmr stack restore {stack} --id {}` returns to {}, before the {which} attempt (release {release})",
-                snapshot.id,
-                snapshot.taken_at.whole_seconds()
-            )
-        };
-        let earlier = choice(earlier, "first", first);
+        let earlier = format!("{} (release {first})", choice(earlier, "first"));
         let later = id.and_then(|id| state.stack_snapshot(stack, id));
         let later = later.map_or_else(
             || format!("no snapshot from just before release {number} is kept"),
-            |it| choice(it, "last", number),
+            |it| format!("{} (release {number})", choice(it, "last")),
         );
         return Err(RequestError::Conflict(format!(
             "release {number} of stack {stack} follows an unsuccessful release, which may have damaged the data, \
@@ -283,6 +282,37 @@ fn before_release<'a>(
             "the snapshot before release {number} of stack {stack} is no longer kept"
         ))
     })
+}
+
+/// Refuses what a retry began with. Only the user knows whether that or the older data is worth more.
+fn check_not_retry(state: &State, snapshot: &StackSnapshot) -> Result<(), RequestError> {
+    if !snapshot.is_mid_release {
+        return Ok(());
+    }
+    let StackSnapshot { id, stack, .. } = snapshot;
+    let kept = state.stack_snapshots(stack).iter();
+    let earlier = kept.take_while(|it| it.id != *id);
+    let first = earlier
+        .filter(|it| {
+            it.cause == SnapshotCause::BeforeRelease
+                && it.release == snapshot.release
+                && !it.is_mid_release
+        })
+        .last();
+    let first = first.map_or_else(|| list_hint(stack), |it| choice(it, "first"));
+    Err(RequestError::Conflict(format!(
+        "snapshot {id} {MID_RELEASE}, and nothing was changed. Choose how far to go back: {first}; {}",
+        choice(snapshot, "last")
+    )))
+}
+
+fn choice(snapshot: &StackSnapshot, attempt: &str) -> String {
+    format!(
+        "`swarmr stack restore {} --id {}` returns to {}, before the {attempt} attempt",
+        snapshot.stack,
+        snapshot.id,
+        snapshot.taken_at.whole_seconds()
+    )
 }
 
 async fn select(
@@ -351,16 +381,36 @@ fn pick(snapshots: &[&Snapshot], selector: Selector<'_>) -> Result<(usize, Vec<S
     {
         return Err(format!("the IDs of several snapshots begin with {prefix}"));
     }
+    let skips_mid_release = selector == Selector::Newest(None);
     let mut warnings = Vec::new();
-    for (position, Snapshot { id, problem, .. }) in matching.into_iter().rev() {
-        if problem.is_empty() {
+    // A long time after a failed release has many of them.
+    let mut newest_skipped = None;
+    for (position, snapshot) in matching.into_iter().rev() {
+        let Snapshot { id, problem, .. } = snapshot;
+        if !problem.is_empty() {
+            warnings.push(format!(
+                "snapshot {id} is newer, but cannot be restored: {problem}"
+            ));
+        } else if snapshot.mid_release && skips_mid_release {
+            newest_skipped = newest_skipped.or(Some(id));
+        } else {
+            warnings.extend(newest_skipped.map(|id| {
+                format!("snapshot {id} is newer, but {MID_RELEASE}; --id {id} restores it")
+            }));
+            warnings.extend(
+                snapshot
+                    .mid_release
+                    .then(|| format!("snapshot {id} {MID_RELEASE}")),
+            );
             return Ok((position, warnings));
         }
-        warnings.push(format!(
-            "snapshot {id} is newer, but cannot be restored: {problem}"
-        ));
     }
-    Ok((best, Vec::new()))
+    match newest_skipped {
+        Some(id) => Err(format!(
+            "each usable snapshot {MID_RELEASE}; --id {id} restores the newest"
+        )),
+        None => Ok((best, Vec::new())),
+    }
 }
 
 fn parts_on_nodes(
@@ -398,6 +448,7 @@ fn describe_kept(state: &State, snapshot: &StackSnapshot) -> Snapshot {
         time: snapshot.taken_at,
         cause: Some(snapshot.cause),
         release: snapshot.release,
+        mid_release: snapshot.is_mid_release,
         destination: String::new(),
         volumes: snapshot.volumes.keys().cloned().collect(),
         problem: problem.unwrap_or_default(),
@@ -409,6 +460,7 @@ fn describe_stored(snapshot: &StoredSnapshot) -> Snapshot {
         id: snapshot.id.clone(),
         time: snapshot.time,
         release: snapshot.release,
+        mid_release: snapshot.is_mid_release,
         destination: snapshot.destination.clone(),
         volumes: snapshot.backups.keys().cloned().collect(),
         ..Snapshot::default()
@@ -447,6 +499,29 @@ mod tests {
             problem: problem.to_owned(),
             ..Snapshot::default()
         }
+    }
+
+    #[test]
+    fn data_from_the_middle_of_a_release_is_never_the_default() {
+        let mid_release = |id, time, cause| Snapshot {
+            mid_release: true,
+            ..snapshot(id, time, cause, "")
+        };
+        let before = snapshot("before", 10, Some(SnapshotCause::BeforeRelease), "");
+        let backup = mid_release("backup", 20, None);
+        let retry = mid_release("retry", 30, Some(SnapshotCause::BeforeRelease));
+        let all = [&before, &backup, &retry];
+        for (selector, expected, warning) in [
+            (Selector::Newest(None), 0, "--id retry"),
+            (Selector::Newest(Some(Timestamp(25))), 1, "half migrated"),
+            (Selector::Id("retry"), 2, "half migrated"),
+        ] {
+            let (position, warnings) = pick(&all, selector).unwrap();
+            assert_eq!((position, warnings.len()), (expected, 1));
+            assert!(warnings[0].contains(warning), "{warnings:?}");
+        }
+        let refusal = pick(&all[1..], Selector::Newest(None)).unwrap_err();
+        assert!(refusal.contains("--id retry"), "{refusal}");
     }
 
     #[test]

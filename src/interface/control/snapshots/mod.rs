@@ -52,6 +52,13 @@ pub fn fresh_id(control: &dyn Control) -> String {
     format!("{:012x}", control.fresh_id() & 0xffff_ffff_ffff)
 }
 
+/// Applies [`State::is_mid_release`] now. A job may start, or a release succeed, during a capture, so ask both
+/// before and after it.
+pub(crate) fn is_mid_release(control: &dyn Control, stack: &str) -> bool {
+    let state = control.local_state();
+    state.is_mid_release(stack, control.cluster_time(&state))
+}
+
 /// Takes a snapshot of a stack's `volumes` that their nodes keep, and records it. The caller must have
 /// authorized that. `volumes` are usually [`State::stack_volumes`]. With an `origin`, it is audited.
 pub async fn take(
@@ -71,6 +78,7 @@ pub async fn take(
         groups: state.snapshot_groups(&volumes),
         purpose: CapturePurpose::Keep,
     };
+    let was_mid_release = is_mid_release(control, stack);
     let Captured { taken_at } = capture(control, request).await?;
     let snapshot = StackSnapshot {
         id,
@@ -78,6 +86,7 @@ pub async fn take(
         taken_at,
         cause,
         release: state.serving_release(stack, control.cluster_time(&state)),
+        is_mid_release: was_mid_release || is_mid_release(control, stack),
         volumes,
     };
     record_from(control, snapshot.clone(), origin).await?;

@@ -22,6 +22,8 @@ pub struct StoredSnapshot {
     pub time: Timestamp,
     /// The release that served, if the stack's present history has it.
     pub release: Option<u64>,
+    /// See [`State::is_mid_release`].
+    pub is_mid_release: bool,
     /// restic's ID of each volume's backup.
     pub backups: BTreeMap<String, String>,
     /// The destinations of the volumes that are not in `destination`.
@@ -177,6 +179,7 @@ fn describe(
         destination: destination.clone(),
         time: first.time,
         release: release.map(|it| it.number),
+        is_mid_release: tagged.is_some_and(|it| it.is_mid_release),
         ..StoredSnapshot::default()
     };
     let mut order = first.order;
@@ -227,6 +230,7 @@ mod tests {
                 time: Timestamp(run.into()),
                 volumes: members.iter().map(|it| (*it).to_owned()).collect(),
                 is_partial: members.len() < 2,
+                is_mid_release: run == 1,
                 release: Some(RELEASE),
             }),
             ..untagged(volume, run)
@@ -260,6 +264,7 @@ mod tests {
         };
         assert_eq!((only.id.as_str(), only.release), ("s1", Some(3)));
         assert_eq!(both.map(|it| only.destination_of(it)), ["near", "far"]);
+        assert!(only.is_mid_release);
         assert_eq!(only.backups["uploads"], "uploads-1");
         assert_eq!(assemble("shop", &listings, &|_| false)[0].release, None);
         assert_eq!(assemble("other", &listings, &|_| true), []);

@@ -270,6 +270,7 @@ fn of_stack(run: u32, is_partial: bool) -> BackupLabel {
             time: label.time,
             volumes: ["rows", "uploads"].map(str::to_owned).into(),
             is_partial,
+            is_mid_release: run == 1,
             release: Some(ReleaseStamp {
                 number: 3,
                 created_at: label.time,

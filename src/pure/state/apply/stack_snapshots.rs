@@ -80,7 +80,7 @@ impl State {
         }
     }
 
-    fn restored_after(&self, stack: &str) -> u64 {
+    pub(crate) fn restored_after(&self, stack: &str) -> u64 {
         let kept = self.stack_snapshots.get(stack);
         kept.map_or(0, |it| it.restored_after)
     }

@@ -48,6 +48,7 @@ impl State {
             self.release_task(index, &task);
         }
         self.track_task_volumes(index, at, &task);
+        self.note_started_job(&task);
         true
     }
 

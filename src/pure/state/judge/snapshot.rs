@@ -115,6 +115,18 @@ impl State {
         nodes.map(|node| (node, vec![group_on(node)])).collect()
     }
 
+    /// Returns whether the stack's data belongs to no release: a release's job has started, and since then
+    /// neither has a release succeeded nor the stack been restored.
+    pub fn is_mid_release(&self, stack: &str, now: Timestamp) -> bool {
+        let restored_after = self.restored_after(stack);
+        let history = self.stack_history(stack).into_iter();
+        let releases = history.flat_map(|it| &it.releases).rev();
+        releases
+            .filter(|it| !it.is_rotation && it.number > restored_after)
+            .take_while(|it| self.release_outcome(it, now).status != ReleaseStatus::Succeeded)
+            .any(|it| it.has_started_job)
+    }
+
     /// Returns the release that a snapshot of the stack belongs to: the last that has succeeded, or else the
     /// last that was not rolled back.
     pub fn serving_release(&self, stack: &str, now: Timestamp) -> Option<u64> {

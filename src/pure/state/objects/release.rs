@@ -114,6 +114,9 @@ pub struct Release {
     /// Whether it has only replaced the content of a secret or config. From format level 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rotation: bool,
+    /// Whether a job that it runs has started. From format level 6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_started_job: bool,
     /// The ID of the stack snapshot that was taken just before it. From format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,

@@ -29,6 +29,9 @@ pub struct StackSnapshot {
     pub cause: SnapshotCause,
     /// The release that served. `None` if there was none, or if the stack was removed since.
     pub release: Option<u64>,
+    /// See [`State::is_mid_release`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_mid_release: bool,
     /// The node that keeps each volume's part.
     pub volumes: BTreeMap<String, NodeId>,
 }

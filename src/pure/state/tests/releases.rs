@@ -226,6 +226,7 @@ fn record_snapshot(id: u64, release: Option<u64>) -> Op {
         taken_at: Timestamp(1),
         cause: SnapshotCause::BeforeRelease,
         release,
+        is_mid_release: false,
         volumes: [("team_shop_rows".to_owned(), node(1))].into(),
     };
     Op::ChangeProtection(Box::new(ProtectionChange::RecordSnapshot(snapshot)))

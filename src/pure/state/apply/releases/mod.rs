@@ -14,7 +14,6 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::service::{Labels, STACK_LABEL};
 
 use super::Applied;
-use crate::State;
 use crate::command::Reply;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::Rejected;
@@ -23,6 +22,8 @@ use crate::objects::release::{
     ReleasedService, StackHistory,
 };
 use crate::objects::service::Service;
+use crate::objects::task::{Task, TaskState};
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn change_release(
@@ -140,6 +141,7 @@ impl State {
             failure: None,
             was_rolled_back: false,
             is_rotation: false,
+            has_started_job: false,
             snapshot: None,
             inputs,
         })
@@ -174,6 +176,28 @@ impl State {
     pub(super) fn newest_release_mut(&mut self, stack: &str) -> Option<&mut Release> {
         let history = Arc::make_mut(self.releases.get_mut(stack)?);
         history.releases.last_mut().map(Arc::make_mut)
+    }
+
+    /// Follows a change of a task. Once a job of the active release has started, the data may be half migrated.
+    pub(super) fn note_started_job(&mut self, task: &Task) {
+        let has_started = matches!(
+            task.status.state,
+            TaskState::Starting | TaskState::Running | TaskState::Complete | TaskState::Failed
+        );
+        if has_started
+            && self.supports(Feature::StackSnapshots)
+            && let Some(service) = self.service(task.service)
+            && let Some(active) = self.release_of(service)
+            && !active.release.has_started_job
+            && active.progress.changed.contains(&service.id)
+            && task.meta.created_at >= active.progress.since
+            && self.is_migration(service)
+        {
+            let stack = active.stack.to_owned();
+            if let Some(release) = self.newest_release_mut(&stack) {
+                release.has_started_job = true;
+            }
+        }
     }
 
     /// Abandons the stack's active release, which then neither removes nor rolls back anything.

@@ -52,6 +52,9 @@ pub struct BackupSnapshot {
     pub is_partial: bool,
     /// The release that served.
     pub release: Option<ReleaseStamp>,
+    /// See [`State::is_mid_release`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_mid_release: bool,
 }
 
 /// Identifies a release. A stack that is removed and deployed again uses the same numbers.
