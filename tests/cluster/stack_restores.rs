@@ -266,6 +266,7 @@ fn a_copy_is_prepared_before_its_servers_start_and_leaves_production_alone() -> 
         "service create -d --name report --mount src=shop-staging_rows,dst=/data db:1",
         "stack snapshot create shop-staging",
         "deploy -E staging",
+        "deploy -E staging --dry-run",
     ] {
         let refused = shop.swarmr(line)?;
         assert!(!refused.succeeded(), "{refused}");
@@ -282,6 +283,24 @@ fn a_copy_is_prepared_before_its_servers_start_and_leaves_production_alone() -> 
     assert_eq!(running(&api, "shop_db")?[0]["ID"], servers[0]["ID"]);
     assert!(!shop.ok("service ls")?.contains("shop_scrub"));
     Ok(())
+}
+
+#[test]
+fn an_unprepared_copy_cannot_be_undeleted() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.edit(1, "broken:1")?;
+    let failed = shop.swarmr("deploy -E staging --data-from production --yes")?;
+    assert!(failed.stderr.contains("stay stopped"), "{failed}");
+    shop.ok("stack rm shop-staging")?;
+    eventually("the volume is removed", WAIT_LIMIT, || {
+        shop.ok("volume rm shop-staging_rows")
+    })?;
+    eventually("the undelete is refused", WAIT_LIMIT, || {
+        let refused = shop.swarmr("volume undelete shop-staging_rows")?;
+        assert!(!refused.succeeded(), "{refused}");
+        ensure!(refused.stderr.contains("have not prepared"), "{refused}");
+        Ok(())
+    })
 }
 
 #[test]

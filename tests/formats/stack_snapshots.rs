@@ -55,6 +55,7 @@ fn stack_snapshot_formats_are_compatible_with_releases() {
         stack: "shop".to_owned(),
         volumes: ["shop_rows".to_owned()].into(),
         stopped: [ServiceId::from_bits(1)].into(),
+        deleted: [ID.to_owned()].into(),
     };
     check_sample(&mut group, "unprepared-copy", &unprepared);
     let part = SnapshotPart {

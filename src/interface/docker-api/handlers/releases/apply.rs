@@ -97,6 +97,13 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
     match compute::run(|| api.check_release(&commit, &unrestricted)).await {
         // Only a caller who is allowed to mount a path may learn whether it exists.
         Ok(()) => {
+            // A deployment waits for a copy or a restore that may yet succeed.
+            let is_awaited = unrestricted
+                .active_operations()
+                .any(|it| it.error.is_none() && it.spec.stacks.contains(stack));
+            if !commit.is_rotation && !is_awaited {
+                state.check_stack_prepared(stack)?;
+            }
             // New content of a file can change the ports of a service whose spec is not written.
             let renews = |op: &Op| matches!(op, Op::RenewSecret { .. } | Op::RenewConfig { .. });
             if request.stack.is_some() && !commit.effects.iter().any(renews) {

@@ -331,6 +331,7 @@ impl State {
         if !self.supports(Feature::VolumeBindings) {
             return;
         }
+        self.track_deleted_copies(before, after.as_deref());
         if old != new {
             let old: BTreeSet<_> = old.iter().collect();
             let new: BTreeSet<_> = new.iter().collect();

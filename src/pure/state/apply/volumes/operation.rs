@@ -97,7 +97,10 @@ impl State {
                 self.check_not_moving(volume)?;
                 self.check_volume_prepared(volume)?;
             }
-            Work::Restore(_) => {
+            Work::Restore(restore) => {
+                for volume in &restore.volumes {
+                    self.check_source_prepared(volume)?;
+                }
                 for name in spec.work.volumes() {
                     self.check_not_moving(&name)?;
                 }
@@ -590,6 +593,7 @@ impl State {
             }
         }
         let stack = operation.spec.stacks.first();
+        let stack = stack.filter(|it| self.unprepared_copy(it).is_some());
         let until = match stack.and_then(|it| self.unprepared_copies.get_mut(it)) {
             Some(copy) => {
                 Arc::make_mut(copy).stopped.extend(stopped);

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use crate::State;
+use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::release_progress::StackObject;
 use crate::objects::service::Service;
-use crate::objects::volume::{Member, MemberRole, MemberStage, UnpreparedCopy, VolumeOperation};
+use crate::objects::volume::{
+    DeletedVolume, DeletionReason, Member, MemberRole, MemberStage, UnpreparedCopy, VolumeOperation,
+};
 
 impl State {
     /// Follows the end of a restore's work. Returns the services that an earlier copy need no longer keep
@@ -94,13 +97,54 @@ impl State {
         };
         let mut copy = Arc::unwrap_or_clone(copy);
         copy.volumes.remove(name);
-        if copy.volumes.is_empty() {
+        let freed = if copy.volumes.is_empty() {
+            std::mem::take(&mut copy.stopped)
+        } else {
+            BTreeSet::new()
+        };
+        self.put_copy(copy);
+        freed
+    }
+
+    fn put_copy(&mut self, copy: UnpreparedCopy) {
+        if copy.volumes.is_empty() && copy.deleted.is_empty() {
             self.unprepared_copies.remove(&copy.stack);
-            return copy.stopped;
+        } else {
+            self.unprepared_copies
+                .insert(copy.stack.clone(), Arc::new(copy));
         }
-        self.unprepared_copies
-            .insert(copy.stack.clone(), Arc::new(copy));
-        BTreeSet::new()
+    }
+
+    /// Follows unprepared data into a node's trash and out of it. Must precede
+    /// [`Self::forget_unprepared_if_gone`], because one report has both the removal and the retained data.
+    pub(super) fn track_deleted_copies(&mut self, before: Option<&Node>, after: Option<&Node>) {
+        fn retained(node: Option<&Node>) -> &[DeletedVolume] {
+            node.map_or(&[], |it| it.description.deleted_volumes.retained.as_slice())
+        }
+        let (old, new) = (retained(before), retained(after));
+        // A daemon that has just started lists nothing yet.
+        let has_listed =
+            |node: Option<&Node>| node.is_none_or(|it| it.description.volumes.is_some());
+        if old == new || !has_listed(after) {
+            return;
+        }
+        let lacks = |list: &[DeletedVolume], id: &str| list.iter().all(|it| it.id != id);
+        for copy in Vec::from_iter(self.unprepared_copies.values().cloned()) {
+            let mut deleted = copy.deleted.clone();
+            deleted.retain(|id| lacks(old, id) || !lacks(new, id));
+            let removed = new.iter().filter(|it| {
+                it.reason != DeletionReason::Replaced
+                    && copy.volumes.contains(&it.name)
+                    && lacks(old, &it.id)
+            });
+            deleted.extend(removed.map(|it| it.id.clone()));
+            if deleted != copy.deleted {
+                self.put_copy(UnpreparedCopy {
+                    deleted,
+                    ..Arc::unwrap_or_clone(copy)
+                });
+            }
+        }
     }
 
     /// The next copy's jobs could not run without what they depend on.

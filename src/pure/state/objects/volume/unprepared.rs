@@ -2,7 +2,7 @@
 //!
 //! - A volume holds one from the request of the copy until all of those jobs have completed, a restore has
 //!   replaced it, or it is gone.
-//! - No snapshot and no backup is taken of it, so neither can bring it back.
+//! - No snapshot and no backup is taken of it, so neither can bring it back. Nor can an undelete.
 //! - No service outside its stack can begin to mount it.
 //! - Its stack gets a release only from a restore, and a user can start only what the jobs depend on.
 //! - The services that a failed copy has left stopped start with the restore that replaces it.
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::ServiceId;
 
-use super::OperationPhase;
+use super::{OperationPhase, RestoreSource, VolumeRestore};
 use crate::State;
 use crate::objects::rejected::Rejected;
 
@@ -21,16 +21,19 @@ use crate::objects::rejected::Rejected;
 #[serde(default)]
 pub struct UnpreparedCopy {
     pub stack: String,
-    /// Never empty.
+    /// Only empty if `deleted` is not.
     pub volumes: BTreeSet<String>,
     /// The services that were left stopped because of it.
     pub stopped: BTreeSet<ServiceId>,
+    /// The IDs under which nodes retain the data of its removed volumes.
+    pub deleted: BTreeSet<String>,
 }
 
 impl State {
     /// Returns the record that a copy gets when its operation has finished replacing the data.
     pub fn unprepared_copy(&self, stack: &str) -> Option<&UnpreparedCopy> {
-        self.unprepared_copies.get(stack).map(|it| &**it)
+        let copy = self.unprepared_copies.get(stack).map(|it| &**it);
+        copy.filter(|it| !it.volumes.is_empty())
     }
 
     /// Returns each volume that holds such a copy, or may get it at any moment, after its stack.
@@ -53,6 +56,23 @@ impl State {
     pub fn check_volume_prepared(&self, name: &str) -> Result<(), Rejected> {
         if self.is_volume_unprepared(name) {
             return Err(unprepared(name));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_source_prepared(&self, restore: &VolumeRestore) -> Result<(), Rejected> {
+        if let RestoreSource::Deleted { id } = &restore.source
+            && self
+                .unprepared_copies
+                .values()
+                .any(|it| it.deleted.contains(id))
+        {
+            let problem = "its deleted data is a copy that the on_copy jobs have not prepared, so it cannot be \
+                           undeleted. Deploy with --data-from again";
+            return Err(Rejected::Volume {
+                name: restore.volume.clone(),
+                problem: problem.to_owned(),
+            });
         }
         Ok(())
     }
