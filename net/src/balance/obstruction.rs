@@ -12,8 +12,6 @@ use crate::host_firewall::{
     FIREWALLD_TABLE, Hook, HostFirewall, Interface, Packet, Port, firewalld_command,
 };
 
-const FORWARDED: &str = "traffic to and from containers";
-
 /// A chain that drops traffic of swarmr's bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
@@ -22,16 +20,10 @@ const FORWARDED: &str = "traffic to and from containers";
 pub struct Obstruction {
     pub table: String,
     pub chain: String,
+    /// Whether it drops forwarded traffic, and not only DNS queries.
+    pub is_of_forwarding: bool,
     what: &'static str,
     command: String,
-}
-
-impl Obstruction {
-    /// Returns whether a node's `fault` is the text of an obstruction of forwarded traffic.
-    pub fn is_of_forwarding(fault: &str) -> bool {
-        let what = fault.strip_prefix("the host's firewall drops ");
-        what.is_some_and(|it| it.starts_with(FORWARDED))
-    }
 }
 
 /// Finds the chains that block `bridges`.
@@ -88,11 +80,12 @@ fn describe(table: String, chain: String, hook: Hook, bridge: &str) -> Obstructi
     };
     let what = match hook {
         Hook::Input => "DNS traffic from containers",
-        Hook::Forward => FORWARDED,
+        Hook::Forward => "traffic to and from containers",
     };
     Obstruction {
         table,
         chain,
+        is_of_forwarding: hook == Hook::Forward,
         what,
         command,
     }
@@ -104,11 +97,14 @@ mod tests {
 
     use super::*;
 
-    fn obstructions(hook: &str, rules: &str) -> Vec<String> {
+    fn found(hook: &str, rules: &str) -> Vec<Obstruction> {
         let table = Table::new("inet", "own").base_chain("main", hook, "drop", rules);
         let bridges = ["swr-1", "swr-2"].map(str::to_owned).into();
-        let found = find_in(&HostFirewall::parse("", &table.listing()), &bridges);
-        found.iter().map(ToString::to_string).collect()
+        find_in(&HostFirewall::parse("", &table.listing()), &bridges)
+    }
+
+    fn obstructions(hook: &str, rules: &str) -> Vec<String> {
+        found(hook, rules).iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -134,10 +130,9 @@ mod tests {
     }
 
     #[test]
-    fn an_obstruction_of_forwarding_is_recognised_by_its_text() {
+    fn only_a_forward_chain_obstructs_forwarding() {
         for hook in ["input", "forward"] {
-            let fault = &obstructions(hook, "")[0];
-            assert_eq!(Obstruction::is_of_forwarding(fault), hook == "forward");
+            assert_eq!(found(hook, "")[0].is_of_forwarding, hook == "forward");
         }
     }
 

@@ -76,6 +76,7 @@ pub struct Closed;
 pub struct DataPath {
     requests: mpsc::Sender<Request>,
     problems: watch::Receiver<Vec<String>>,
+    drops_forwarding: watch::Receiver<bool>,
     awaited_services: watch::Receiver<BTreeSet<Ipv4Addr>>,
     _worker: AbortOnDropHandle<()>,
 }
@@ -120,6 +121,7 @@ impl DataPath {
         Ok(Self {
             requests,
             problems,
+            drops_forwarding: worker.drops_forwarding.subscribe(),
             awaited_services,
             _worker: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(worker.run(inbox)))),
         })
@@ -173,6 +175,11 @@ impl DataPath {
     /// Subscribes to the descriptions of the current problems. Each drift check updates them too.
     pub fn problems(&self) -> watch::Receiver<Vec<String>> {
         self.problems.clone()
+    }
+
+    /// Returns whether another firewall of the host drops the traffic to and from containers.
+    pub fn drops_forwarding(&self) -> bool {
+        *self.drops_forwarding.borrow()
     }
 
     /// Subscribes to the VIPs of scaled-to-zero services that have a waiting connection.

@@ -63,6 +63,11 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
         Vec::new()
     }
 
+    /// Whether another firewall of the host drops the traffic to and from containers.
+    fn drops_forwarding(&self) -> bool {
+        false
+    }
+
     /// Sends echo requests across the overlays and returns which were answered. `None` if this
     /// driver carries no packets or cannot probe.
     async fn echo(&self, _requests: &[Echo]) -> Option<Vec<bool>> {

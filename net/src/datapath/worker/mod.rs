@@ -96,6 +96,8 @@ pub(super) struct Worker {
     apply_problems: Vec<String>,
     /// Descriptions of all current problems.
     problems: watch::Sender<Vec<String>>,
+    /// Whether one of them is another firewall that drops forwarded traffic.
+    pub(super) drops_forwarding: watch::Sender<bool>,
     /// Why the last reconcile could not repair firewall rules.
     repair_errors: Vec<String>,
     /// Whether the last apply of the overlays succeeded completely.
@@ -141,6 +143,7 @@ impl Worker {
             balanced_udp: BTreeSet::new(),
             unbound_ports: Vec::new(),
             problems,
+            drops_forwarding: watch::Sender::new(false),
             repair_errors: Vec::new(),
             is_overlay_complete: false,
             repair_history: RepairHistory::default(),
@@ -346,6 +349,9 @@ impl Worker {
 
     /// Publishes the problems if they changed, and logs the new ones.
     fn publish_problems(&self) {
+        let mut obstructions = self.firewall.obstructions().iter();
+        self.drops_forwarding
+            .send_replace(obstructions.any(|it| it.is_of_forwarding));
         let mut texts = self.apply_problems.clone();
         for error in &self.repair_errors {
             if !texts.contains(error) {

@@ -551,6 +551,7 @@ impl Components {
             prober: self.prober,
             proxy: self.routes.status.subscribe(),
             node_description: self.watcher.node_description.clone(),
+            barriers: self.readiness.barriers.clone(),
         };
         group.tasks.spawn_critical(health.run(group.stop.clone()));
         group.spawn_until_stopped(self.readiness.run(self.watcher.node_description.clone()));

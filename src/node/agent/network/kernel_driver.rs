@@ -88,6 +88,10 @@ impl NetworkDriver for NetDriver {
         self.path.problems().borrow().clone()
     }
 
+    fn drops_forwarding(&self) -> bool {
+        self.path.drops_forwarding()
+    }
+
     async fn echo(&self, requests: &[Echo]) -> Option<Vec<bool>> {
         let replied = probe::echo(requests, PROBE_DEADLINE).await;
         replied

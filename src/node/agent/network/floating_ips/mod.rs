@@ -23,7 +23,6 @@ use tokio::time::{Instant, sleep};
 
 use self::command::{CommandRun, Trigger};
 use super::gossip_health::GossipHealth;
-use super::health::blocks_routes;
 use super::proxy::readiness::{Phase, Verdict};
 use crate::backoff::Backoff;
 
@@ -139,7 +138,7 @@ impl FloatingIps {
         let claim = Claim {
             priority,
             missing_default_routes: missing_default_routes(&instances),
-            blocks_routes: blocks_routes(&self.description.borrow().condition.network_faults),
+            blocks_routes: verdict.blocks_routes,
             takes_over: self.witness.should_take_over(&instances, &held(assigned)),
         };
         let priority_error = self.keepalived.set_priority(claim).err();

@@ -18,7 +18,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::open_ports::blocks_routes;
 use self::open_ports::{PortsInUse, RemotePort};
 use self::probes::Prober;
 use self::published_ports::PortCheck;
@@ -37,10 +36,19 @@ pub(super) const PROBED_NODES: usize = 2;
 const FAULTS_MAX: usize = 10;
 const FAULT_BYTES_MAX: usize = 1 << 10;
 
+/// A way in which this host's firewall keeps clients out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Barrier {
+    RoutePort,
+    Forwarding,
+}
+
 pub(crate) struct HealthCheck {
     pub(crate) prober: Arc<Prober>,
     pub(crate) proxy: watch::Receiver<Option<ProxyStatus>>,
     pub(crate) node_description: watch::Sender<NodeDescription>,
+    /// Those that have lasted for `GRACE`.
+    pub(crate) barriers: watch::Sender<BTreeSet<Barrier>>,
 }
 
 impl HealthCheck {
@@ -52,6 +60,7 @@ impl HealthCheck {
     async fn check(&self) {
         let mut first_seen: BTreeMap<String, Instant> = BTreeMap::new();
         let mut first_seen_in_proxy: BTreeMap<String, Instant> = BTreeMap::new();
+        let mut first_seen_barriers: BTreeMap<Barrier, Instant> = BTreeMap::new();
         let mut firewalls = FirewallCheck::default();
         let mut ports = PortCheck::default();
         for round in 0_usize.. {
@@ -65,6 +74,17 @@ impl HealthCheck {
             faults.extend(self.prober.reachability.borrow().faults.iter().cloned());
             faults.extend(ports.faults().cloned());
             self.publish(persistent_faults(&mut first_seen, faults, Instant::now()));
+            let mut barriers = BTreeSet::new();
+            barriers.extend(firewalls.blocks_routes.then_some(Barrier::RoutePort));
+            barriers.extend(
+                self.prober
+                    .driver
+                    .drops_forwarding()
+                    .then_some(Barrier::Forwarding),
+            );
+            let barriers = persistent(&mut first_seen_barriers, barriers, Instant::now());
+            self.barriers
+                .send_if_modified(|known| std::mem::replace(known, barriers) != *known);
             let problems = self.proxy.borrow().clone().unwrap_or_default().problems;
             let problems = problems.into_iter().collect();
             let faults = persistent_faults(&mut first_seen_in_proxy, problems, Instant::now());
@@ -93,6 +113,7 @@ struct FirewallCheck {
     local: PortsInUse,
     remote: Vec<RemotePort>,
     faults: Vec<String>,
+    blocks_routes: bool,
 }
 
 impl FirewallCheck {
@@ -117,6 +138,7 @@ impl FirewallCheck {
         faults.extend(prober.probe_remote_ports(remote.clone(), &firewall).await);
         *self = Self {
             checked_at: Some(Instant::now()),
+            blocks_routes: local.are_routes_blocked_by(&firewall),
             local,
             remote,
             faults,
@@ -126,21 +148,31 @@ impl FirewallCheck {
 
 /// Records when each of the current `faults` began, and returns those that have lasted at least
 /// `GRACE`.
+fn persistent<T: Ord + Clone>(
+    first_seen: &mut BTreeMap<T, Instant>,
+    faults: BTreeSet<T>,
+    now: Instant,
+) -> BTreeSet<T> {
+    first_seen.retain(|fault, _| faults.contains(fault));
+    for fault in faults {
+        first_seen.entry(fault).or_insert(now);
+    }
+    let lasting = first_seen
+        .iter()
+        .filter(|(_, since)| now - **since >= GRACE);
+    lasting.map(|(fault, _)| fault.clone()).collect()
+}
+
+/// Like [`persistent`], within the limits of a node's description.
 fn persistent_faults(
     first_seen: &mut BTreeMap<String, Instant>,
     faults: BTreeSet<String>,
     now: Instant,
 ) -> Vec<String> {
-    first_seen.retain(|fault, _| faults.contains(fault));
-    for fault in faults {
-        first_seen.entry(fault).or_insert(now);
-    }
-    let persistent_faults = first_seen
+    persistent(first_seen, faults, now)
         .iter()
-        .filter(|(_, since)| now - **since >= GRACE);
-    persistent_faults
         .take(FAULTS_MAX)
-        .map(|(fault, _)| fault[..fault.floor_char_boundary(FAULT_BYTES_MAX)].to_owned())
+        .map(|fault| fault[..fault.floor_char_boundary(FAULT_BYTES_MAX)].to_owned())
         .collect()
 }
 

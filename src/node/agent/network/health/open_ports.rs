@@ -13,21 +13,13 @@ use swarmr_state::assignment::Assignment;
 
 use super::probes::{CONCURRENT_CONNECTIONS, Prober};
 
-const BLOCKED_PORT: &str = "the host's firewall blocks port";
-const HTTP_ROUTES: &str = "HTTP routes";
-const HTTPS_ROUTES: &str = "HTTPS routes";
-
-/// Returns whether a node's `faults` report that its own firewall blocks a port of the routes.
-pub(crate) fn blocks_routes(faults: &[String]) -> bool {
-    let mut blocked = faults.iter().filter(|it| it.starts_with(BLOCKED_PORT));
-    blocked.any(|it| it.contains(HTTP_ROUTES) || it.contains(HTTPS_ROUTES))
-}
-
 /// The ports on which a node accepts connections from other machines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PortsInUse {
     /// With the purpose of each.
     ports: BTreeMap<Port, &'static str>,
+    /// Those of them on which clients reach the routes.
+    routes: Vec<Port>,
     /// The VXLAN port inside the encrypted tunnel, if the node has peers there.
     tunnelled: Option<u16>,
     /// Whether the node shares a floating IP address with other candidates.
@@ -73,11 +65,18 @@ impl PortsInUse {
                 ports.insert(Port::tcp(port.published), "published port");
             }
         }
+        let routing = assignment.routing.settings.iter();
+        let routes = routing.flat_map(|it| [it.http_port(), it.https_port()]);
         Self {
             ports,
+            routes: routes.map(Port::tcp).collect(),
             tunnelled: has_peers(true).then_some(assignment.data_path_port),
             uses_vrrp: (entry_point.floating_ips.iter()).any(|it| it.candidates.len() > 1),
         }
+    }
+
+    pub(crate) fn are_routes_blocked_by(&self, firewall: &HostFirewall) -> bool {
+        !firewall.closed_ports(&self.routes).is_empty()
     }
 
     /// Describes what `firewall` blocks, with the commands that open it.
@@ -89,7 +88,7 @@ impl PortsInUse {
                 .iter()
                 .map(|port| format!("{port} ({})", self.ports[port]));
             format!(
-                "{BLOCKED_PORT} {}: allow it with {}",
+                "the host's firewall blocks port {}: allow it with {}",
                 Vec::from_iter(named).join(", "),
                 closed.frontend.open_command(&closed.ports)
             )
@@ -121,8 +120,8 @@ fn served_ports(
     let routing = assignment.routing.settings.iter();
     let routes = routing.flat_map(|it| {
         [
-            (it.http_port(), HTTP_ROUTES),
-            (it.https_port(), HTTPS_ROUTES),
+            (it.http_port(), "HTTP routes"),
+            (it.https_port(), "HTTPS routes"),
         ]
     });
     let kubernetes = assignment.manager_ports.kubernetes.filter(|_| is_manager);
@@ -240,16 +239,17 @@ mod tests {
     fn only_a_blocked_port_of_the_routes_counts_against_the_floating_addresses() {
         let in_use = PortsInUse {
             ports: BTreeMap::from([
-                (Port::tcp(80), HTTP_ROUTES),
-                (Port::tcp(443), HTTPS_ROUTES),
+                (Port::tcp(80), "HTTP routes"),
+                (Port::tcp(443), "HTTPS routes"),
                 (Port::tcp(8099), "readiness endpoint"),
             ]),
+            routes: vec![Port::tcp(80), Port::tcp(443)],
             ..PortsInUse::default()
         };
         for (port, expected) in [(80, true), (443, true), (8099, false), (22, false)] {
             let rules = format!("-P INPUT ACCEPT\n-A INPUT -p tcp -m tcp --dport {port} -j DROP\n");
-            let faults = in_use.blocked_by(&HostFirewall::parse(&rules, ""));
-            assert_eq!(blocks_routes(&faults), expected, "{faults:?}");
+            let firewall = HostFirewall::parse(&rules, "");
+            assert_eq!(in_use.are_routes_blocked_by(&firewall), expected, "{port}");
         }
     }
 }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarmr_net::balance::Obstruction;
 use swarmr_net::probe::{DISCARD_PORT, Echo};
 use swarmr_proxy::process::Status;
 use swarmr_spec::{NetworkId, NodeId};
@@ -23,7 +22,7 @@ use super::configurator::Configurator;
 use super::score::{Dependencies, Probes, Score};
 use super::{Submitter, Tracker};
 use crate::network::gossip_health::Exclusions;
-use crate::network::health::blocks_routes;
+use crate::network::health::Barrier;
 use crate::network_driver::NetworkDriver;
 
 /// Exists once the node has applied an assignment since its host started. A restarted daemon thus
@@ -54,6 +53,8 @@ pub(crate) enum Phase {
 pub(crate) struct Verdict {
     pub(crate) phase: Phase,
     pub(crate) score: Score,
+    /// Whether the host's firewall blocks a port of the routes.
+    pub(crate) blocks_routes: bool,
     /// Whether to assume that other nodes are better targets, if most of them cannot be asked.
     pub(super) presumes_better_nodes: bool,
 }
@@ -114,14 +115,13 @@ pub(crate) struct ReadinessMonitor {
     /// Cleared by a reboot.
     directory: Option<PathBuf>,
     has_started: bool,
-    /// Whether the host's firewall drops forwarded traffic or blocks a port of the routes.
-    blocks_clients: bool,
     /// The time since the last session in which a majority of the managers has gossiped. A lost
     /// quorum thus changes no score, and moves no address.
     without_leader: Duration,
     pub(crate) has_session: watch::Sender<bool>,
     pub(crate) absent_daemons: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) is_shutting_down: watch::Sender<bool>,
+    pub(crate) barriers: watch::Sender<BTreeSet<Barrier>>,
     pub(crate) verdict: watch::Sender<Verdict>,
 }
 
@@ -143,11 +143,11 @@ impl ReadinessMonitor {
             proxy: tracker.proxy.clone(),
             directory: directory.map(Path::to_owned),
             has_started: directory.is_some_and(|it| it.join(STARTED_FILE).exists()),
-            blocks_clients: false,
             without_leader: Duration::ZERO,
             has_session: watch::Sender::new(false),
             absent_daemons: watch::Sender::default(),
             is_shutting_down: watch::Sender::new(false),
+            barriers: watch::Sender::default(),
             verdict: watch::Sender::default(),
         };
         if monitor.has_started {
@@ -163,7 +163,7 @@ impl ReadinessMonitor {
         let mut has_session = self.has_session.subscribe();
         let mut absent_daemons = self.absent_daemons.subscribe();
         let mut is_shutting_down = self.is_shutting_down.subscribe();
-        let mut described = description.subscribe();
+        let mut barriers = self.barriers.subscribe();
         let mut was_doubtful = false;
         loop {
             let began_at = Instant::now();
@@ -175,7 +175,7 @@ impl ReadinessMonitor {
                     Err(_) => return,
                 }
             };
-            self.blocks_clients = blocks_clients(&described.borrow_and_update());
+            barriers.mark_unchanged();
             let absent = absent_daemons.borrow_and_update().clone();
             let is_connected = *has_session.borrow_and_update();
             let awaits_leader = !is_connected && findings.dependencies.has_managers(&absent);
@@ -205,7 +205,7 @@ impl ReadinessMonitor {
                 Ok(()) = has_session.changed() => {}
                 Ok(()) = absent_daemons.changed() => {}
                 Ok(()) = is_shutting_down.changed() => {}
-                Ok(()) = described.changed() => {}
+                Ok(()) = barriers.changed() => {}
                 () = sleep(PROBE_INTERVAL), if was_doubtful || awaits_leader => {}
                 else => return,
             }
@@ -226,7 +226,8 @@ impl ReadinessMonitor {
         let nodes = u32::try_from(dependencies.members).unwrap_or(u32::MAX);
         let is_outdated = self.without_leader >= OUTDATED_AFTER + OUTDATED_AFTER_PER_NODE * nodes;
         let mut score = dependencies.score(absent, probes, is_outdated);
-        if self.blocks_clients {
+        let barriers = self.barriers.borrow().clone();
+        if !barriers.is_empty() {
             score = score.behind_firewall();
         }
         // The leader's count covers a readiness port that admits only the load balancer.
@@ -236,6 +237,7 @@ impl ReadinessMonitor {
         let verdict = Verdict {
             phase: self.phase(findings),
             score,
+            blocks_routes: barriers.contains(&Barrier::RoutePort),
             presumes_better_nodes: score.points > 0
                 && (score.is_cut_off || score.is_stranded || are_enough_ready),
         };
@@ -289,11 +291,6 @@ impl ReadinessMonitor {
         }
         self.verdict.send_replace(verdict);
     }
-}
-
-fn blocks_clients(description: &NodeDescription) -> bool {
-    let faults = &description.condition.network_faults;
-    blocks_routes(faults) || faults.iter().any(|it| Obstruction::is_of_forwarding(it))
 }
 
 /// Reports what the leader counts. Nodes of 0.3.0 compare themselves only through those counts.
@@ -407,17 +404,17 @@ mod tests {
         let verdict = monitor.verdict.subscribe();
         let found = Arc::new(findings(true));
         submitter.findings.send_replace(Some(found));
-        let description = watch::Sender::new(NodeDescription::default());
-        let running = tokio::spawn(monitor.run(description.clone()));
-        for (what, points) in [
-            ("drops traffic to and from containers", 2),
-            ("drops DNS traffic from containers", 0),
-            ("blocks port 80/tcp (HTTP routes)", 2),
+        let barriers = monitor.barriers.clone();
+        let running = tokio::spawn(monitor.run(watch::Sender::default()));
+        for (barrier, expected) in [
+            (Some(Barrier::Forwarding), (2, false)),
+            (None, (0, false)),
+            (Some(Barrier::RoutePort), (2, true)),
         ] {
-            let fault = format!("the host's firewall {what}");
-            description.send_modify(|it| it.condition.network_faults = vec![fault]);
+            barriers.send_replace(barrier.into_iter().collect());
             sleep(PROBE_INTERVAL).await;
-            assert_eq!(verdict.borrow().score.points, points);
+            let verdict = *verdict.borrow();
+            assert_eq!((verdict.score.points, verdict.blocks_routes), expected);
         }
         running.abort();
     }
