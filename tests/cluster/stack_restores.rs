@@ -210,6 +210,33 @@ fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Res
 }
 
 #[test]
+fn a_drain_preview_looks_past_the_migration_that_an_update_awaits() -> Result<()> {
+    let shop = Shop::start()?;
+    let deploy = |web: &str, job: &str, flags: &str| {
+        let on = |constraint: &str| json!({"update_config": {"monitor": "100ms"}, "placement": {"constraints": [constraint]}});
+        let after = json!({"migrate": {"condition": "service_completed_successfully"}});
+        let file = json!({"name": "blog", "services": {
+            "migrate": {"image": job, "restart": "no", "deploy": on("node.hostname!=n1")},
+            "web": {"image": web, "depends_on": after, "deploy": {"replicas": 2, "update_config": {"monitor": "100ms"}}},
+            "pinned": {"image": web, "depends_on": after, "deploy": on("node.hostname==n1")},
+        }});
+        fs::write(shop.directory.path().join("compose.yaml"), file.to_string())?;
+        shop.ok(&format!("deploy{flags}"))
+    };
+    deploy("web:1", "once:1", "")?;
+    deploy("web:2", "completes-after-600:1", " --detach=true")?;
+    let preview = shop.ok("node drain --dry-run n1")?;
+    let mut lines = preview.lines();
+    let web = lines.find(|it| it.starts_with("blog_web."));
+    assert!(web.is_some_and(|it| it.contains(" moves to ")), "{preview}");
+    assert!(
+        preview.contains("blog_pinned.1 stays: cannot leave"),
+        "{preview}"
+    );
+    Ok(())
+}
+
+#[test]
 fn a_restore_runs_the_migrations_only_if_it_keeps_the_current_release() -> Result<()> {
     let shop = Shop::start()?;
     shop.refused("stack restore shop --yes", 3, "has no snapshot")?;

@@ -65,12 +65,15 @@ async fn a_drain_does_what_its_preview_says() {
         ];
         assert_shows(preview, &outcomes);
         assert_eq!(preview.matches(" moves to ").count(), 1, "{preview}");
+        assert_shows(preview, &["volume rows is on this node", "--move-volumes"]);
+        assert!(!preview.contains("which is drained"), "{preview}");
     }
     let forced = run(manager, &format!("node drain --dry-run --force {node}"));
     assert_shows(
         &forced,
         &["db.1 stops", "pinned.1 stops", "web.1 moves to "],
     );
+    assert!(!forced.contains("node activate"), "{forced}");
     let runs_on = |service: &str, node: &str| {
         let tasks = running(&manager.api(), service)?;
         ensure!(tasks.len() == 1 && tasks[0]["NodeID"] == node, "{tasks:?}");

@@ -287,6 +287,16 @@ fn move_immediately(
     Ok(())
 }
 
+/// Returns the node to which a task would move if it were its turn now.
+pub(crate) fn destination(
+    reconciler: &ServiceReconciler<'_>,
+    capacity: &mut CapacityTracker<'_>,
+    task: &Task,
+) -> Result<NodeId, DrainBlocker> {
+    let version = reconciler.successor_version(task);
+    BestNodes::default().best(reconciler, capacity, task, version)
+}
+
 /// Caches the best node for the next task of each spec version, until a task is placed.
 #[derive(Debug, Default)]
 struct BestNodes {
