@@ -19,8 +19,7 @@ const NO_PIE: &str = "-no-pie";
 /// lld writes this into the `.comment` section of its output.
 const LLD_SIGNATURE: &[u8] = b"Linker: LLD";
 /// The functions that a daemon calls. `[NAME]` starts those of a crate.
-/// Other lines have a prefix of mangled names. If that matches much code that does not run, it is
-/// followed by the first digits of the hashes of the instances that do.
+/// Other lines have a prefix of mangled names, with `?` for each digit of a crate's hash.
 const HOT_FUNCTIONS: &str = include_str!("hot-functions.txt");
 
 fn main() {
@@ -86,39 +85,24 @@ fn git(arguments: &[&str]) -> Option<String> {
 /// Returns a linker script that puts the hot functions next to each other. The kernel maps code in
 /// blocks of 64 KiB or more, so scattered they would keep most of the program resident. A function
 /// goes where it matches first, and the list begins with those that run most, which saves TLB misses.
-///
-/// Hashes change with the compiler and with a crate's dependencies. All other instances of the hot
-/// generic functions therefore come next, which keeps an outdated list useful.
 fn linker_script() -> String {
-    let mut exact = String::new();
-    let mut instances = String::new();
+    let mut hot = String::new();
     for group in HOT_FUNCTIONS.split('[').skip(1) {
         let (name, lines) = group.split_once(']').expect("a crate's name ends with ]");
-        let files = match name {
-            "swarmr" => "*swarmr-*".to_owned(),
-            library => format!("*/lib{library}-*"),
-        };
-        let mut hot = Vec::new();
-        let mut generic = Vec::new();
-        for line in lines.lines().filter(|line| !line.is_empty()) {
-            match line.split_once(' ') {
-                Some((prefix, hashes)) => {
-                    hot.extend(hashes.split(' ').map(|it| format!(".text.{prefix}{it}*")));
-                    generic.push(format!(".text.{prefix}*"));
-                }
-                None => hot.push(format!(".text.{line}*")),
-            }
-        }
-        for (script, patterns) in [(&mut exact, hot), (&mut instances, generic)] {
-            if !patterns.is_empty() {
-                script.push_str(&format!("{files}({})\n", patterns.join("\n")));
-            }
+        let patterns: String = lines
+            .split_whitespace()
+            .flat_map(|prefix| [".text.", prefix, "*\n"])
+            .collect();
+        hot.push_str(&format!("*/lib{name}-*({patterns})\n"));
+        if name == "swarmr" {
+            // The program's own crate is linked from object files instead of a library.
+            hot.push_str(&format!("*/swarmr.*.rcgu.o({patterns})\n"));
         }
     }
     // The compiler marks lazy initialization and the growth of collections as unlikely too.
     let unlikely = "*(.text.unlikely.*)";
     let rest = "*(.text .text.*)";
-    format!("OVERWRITE_SECTIONS {{ .text : {{\n{exact}{unlikely}\n{instances}{rest}\n}} }}\n")
+    format!("OVERWRITE_SECTIONS {{ .text : {{\n{hot}{unlikely}\n{rest}\n}} }}\n")
 }
 
 fn runs(program: &Path) -> bool {

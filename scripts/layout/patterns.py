@@ -10,40 +10,43 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from itertools import groupby
+from os.path import commonprefix
 
 from symbols import Function, Section, functions, sections
 
 # Bytes of functions that did not run which a prefix may match, to keep the list short.
 WASTE = 400
-# Digits of a hash that are kept, enough to distinguish the instances of a generic function.
-DIGITS = 4
 # Samples that a function needs to come first. Many that run only at startup have one.
 SAMPLES_MIN = 2
-MANGLED = re.compile(r"(_ZN.*17h)([0-9a-f]{16})E")
+# In Rust's v0 mangling, a hash precedes each crate's name.
+CRATE_HASH = re.compile(r"(?<=Cs)[0-9A-Za-z]{8,11}(?=_[1-9])")
 
-# A name without its hash, the first digits of the hash, and the function.
-Entry = tuple[str, str, Function]
+# A pattern for a function's whole name, and the function.
+Entry = tuple[str, Function]
 
 
 def prefixes(entries: list[Entry], hot: set[int], length: int = 1) -> Iterator[str]:
     """Yields lines that match the hot entries. `entries` are sorted, and agree in `length` characters."""
-    if not any(function.address in hot for _, _, function in entries):
+    if not any(function.address in hot for _, function in entries):
         return
-    cold = {function.address: function.size for _, _, function in entries if function.address not in hot}
-    name = entries[0][0]
+    cold = {function.address: function.size for _, function in entries if function.address not in hot}
+    first, last = entries[0][0], entries[-1][0]
     if sum(cold.values()) <= WASTE:
-        yield name[:length]
-    elif length >= len(name) and name == entries[-1][0]:
-        hashes = {digits for _, digits, function in entries if function.address in hot}
-        yield " ".join([name, *sorted(hashes)]).strip()
+        yield first[:length]
+    elif first == last:
+        yield first
     else:
-        for _, group in groupby(entries, lambda entry: entry[0][: length + 1]):
-            yield from prefixes(list(group), hot, length + 1)
+        longer = len(commonprefix([first, last])) + 1
+        for _, group in groupby(entries, lambda entry: entry[0][:longer]):
+            yield from prefixes(list(group), hot, longer)
 
 
 def entry(name: str, function: Function) -> Entry:
-    mangled = MANGLED.match(name)
-    return (mangled[1], mangled[2][:DIGITS], function) if mangled else (name, "", function)
+    """Hashes change with a crate's version, dependencies and target, so any digits match in their place.
+
+    Their length stays in the pattern, because a name refers to its own earlier parts by offset.
+    """
+    return CRATE_HASH.sub(lambda digits: "?" * len(digits[0]), name), function
 
 
 def print_groups(ordered: list[Function], origins: dict[int, Section], hot: set[int]) -> None:
@@ -73,5 +76,4 @@ def main(program: str, link_map: str, samples: str, traces: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    sys.setrecursionlimit(10_000)
     main(sys.argv[1], sys.argv[2], sys.argv[3], sys.argv[4:])

@@ -5,7 +5,8 @@ import subprocess
 from dataclasses import dataclass, field
 
 # A line of lld's map. Rust's functions only, because a C library's code is compact already.
-INPUT_SECTION = re.compile(r"\s*([0-9a-f]+) .*/(?:lib)?(\w+)-[0-9a-f]{16}\.\S+:\(\.text\.((?:_ZN|_R)\S+)\)")
+# The file is libCRATE-HASH.rlib(MEMBER), or CRATE.UNIT.rcgu.o for the program's own crate.
+INPUT_SECTION = re.compile(r"\s*([0-9a-f]+) .*/(?:lib)?(\w+)(?:-[0-9a-f]{16})?\.[^\s/]+:\(\.text\.(_R\S+)\)")
 
 
 @dataclass
