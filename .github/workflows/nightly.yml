@@ -19,8 +19,12 @@ jobs:
   macos:
     runs-on: macos-15
     timeout-minutes: 60
+    env:
+      # The compiler of test.yml.
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo run --locked --package swarmr-cli -- --version

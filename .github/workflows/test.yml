@@ -18,13 +18,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100.1-bookworm
       # Test hosts are namespaces with their own engines, whose files cannot be on an overlay file system.
       options: --privileged --init
       volumes: ['/tmp', '/var/cache', '/var/lib', '/lib/modules:/lib/modules:ro']
     env:
       # Overrides rust-toolchain.toml, so that a new release of Clippy fails no unrelated change.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
       # No build outlives the job, and the compiler's incremental state would take 7 GiB of its disk.
       CARGO_INCREMENTAL: 0
       # The checkout belongs to the runner's user.
@@ -38,6 +38,9 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: $SCRIPT
         env:
           SCRIPT: ${{ inputs.script || '.ci/run' }}
