@@ -186,8 +186,11 @@ fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Res
         4,
         "before the first attempt",
     )?;
-    let plan = shop.ok("stack restore shop --dry-run")?;
-    assert!(plan.contains("is newer, but was taken after"), "{plan}");
+    shop.refused(
+        "stack restore shop --yes",
+        3,
+        "is the newest, but was taken after",
+    )?;
     choose("first")?;
     shop.expect("shop", "1", 1)?;
 

@@ -393,10 +393,12 @@ fn pick(snapshots: &[&Snapshot], selector: Selector<'_>) -> Result<(usize, Vec<S
             ));
         } else if snapshot.mid_release && skips_mid_release {
             newest_skipped = newest_skipped.or(Some(id));
+        } else if let Some(newest) = newest_skipped {
+            return Err(format!(
+                "snapshot {newest} is the newest, but {MID_RELEASE}; --id {newest} restores it, and --id {id} \
+                 the last one before"
+            ));
         } else {
-            warnings.extend(newest_skipped.map(|id| {
-                format!("snapshot {id} is newer, but {MID_RELEASE}; --id {id} restores it")
-            }));
             warnings.extend(
                 snapshot
                     .mid_release
@@ -512,7 +514,6 @@ mod tests {
         let retry = mid_release("retry", 30, Some(SnapshotCause::BeforeRelease));
         let all = [&before, &backup, &retry];
         for (selector, expected, warning) in [
-            (Selector::Newest(None), 0, "--id retry"),
             (Selector::Newest(Some(Timestamp(25))), 1, "half migrated"),
             (Selector::Id("retry"), 2, "half migrated"),
         ] {
@@ -520,6 +521,11 @@ mod tests {
             assert_eq!((position, warnings.len()), (expected, 1));
             assert!(warnings[0].contains(warning), "{warnings:?}");
         }
+        let refusal = pick(&all, Selector::Newest(None)).unwrap_err();
+        assert!(
+            refusal.contains("--id retry restores it, and --id before"),
+            "{refusal}"
+        );
         let refusal = pick(&all[1..], Selector::Newest(None)).unwrap_err();
         assert!(refusal.contains("--id retry"), "{refusal}");
     }
