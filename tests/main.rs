@@ -1,10 +1,5 @@
 //! The integration tests, in one binary.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a failed unwrap shows where a test failed"
-)]
-
 mod api;
 mod ci;
 mod cli;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use openraft::type_config::TypeConfigExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::Instant;
@@ -194,7 +194,10 @@ impl BatchContext {
             return Ok(None);
         }
         let data: Vec<Data> = batch.iter().map(|p| Data(p.data.clone())).collect();
-        self.consensus.client_write_many(data).await.map(Some)
+        self.consensus
+            .client_write_many(data, WriteOption::default())
+            .await
+            .map(Some)
     }
 
     /// Waits for the results of a batch and delivers them to the proposers.

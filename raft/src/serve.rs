@@ -378,7 +378,9 @@ impl Server {
                 entries: Vec::new(),
                 leader_commit: None,
             };
-            self.consensus
+            // The reply is the conflict that was asked for.
+            let _ = self
+                .consensus
                 .append_entries(conflicting)
                 .await
                 .map_err(refusal)?;

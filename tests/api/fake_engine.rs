@@ -1,6 +1,5 @@
 //! A fake Docker engine with a few endpoints on its own socket, for testing pass-through.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
@@ -20,7 +19,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 
-type Body = UnsyncBoxBody<Bytes, Infallible>;
+type Body = UnsyncBoxBody<Bytes, !>;
 
 pub(crate) struct FakeEngine {
     directory: TempDir,
@@ -57,7 +56,7 @@ impl FakeEngine {
                     shared_log.lock().unwrap().push(line);
                     let known = container_response(&request, &shared_state.lock().unwrap());
                     async move {
-                        Ok::<_, Infallible>(match known {
+                        Ok::<_, !>(match known {
                             Some(known) => known,
                             None => canned_response(request).await,
                         })

@@ -1,10 +1,5 @@
 //! The HTTP surface, asked over its own unix socket by a plain client and by the docker CLI.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "test helpers panic on failure, as tests do"
-)]
-
 mod bad_input;
 mod bollard;
 mod certificates;

@@ -269,9 +269,7 @@ async fn version_is_renegotiated_when_the_engine_changes() {
                         sender.send(request.uri().to_string()).await.unwrap();
                         let body =
                             json!({"ApiVersion": "1.60", "MinAPIVersion": "1.44"}).to_string();
-                        Ok::<_, std::convert::Infallible>(hyper::Response::new(Full::new(
-                            Bytes::from(body),
-                        )))
+                        Ok::<_, !>(hyper::Response::new(Full::new(Bytes::from(body))))
                     }
                 });
             let connection = hyper::server::conn::http1::Builder::new()

@@ -1,10 +1,5 @@
 //! Tests of the web UI, through the port in a sign-in link.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "test helpers panic on failure, as tests do"
-)]
-
 mod access;
 pub(crate) mod browser;
 mod compose;

@@ -147,7 +147,7 @@ impl<A: Address> Nft<A> {
                 // Ours is the only change since the table was last verified.
                 let is_only_change =
                     put.generation == Some(before) && after == before.wrapping_add(1);
-                put.generation = Some(after).filter(|_| is_only_change);
+                put.generation = is_only_change.then_some(after);
                 outcome.edit = Some((before, after));
             }
             None => {

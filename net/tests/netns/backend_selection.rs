@@ -49,10 +49,10 @@ fn a_service_that_calls_itself_never_fails() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     for backends in [&[11][..], &[11, 12, 21]] {
-        for host in 0..2 {
-            let mut desired = desired(from_ref(&overlay), host, 2);
+        for (index, host) in lab.hosts[..2].iter_mut().enumerate() {
+            let mut desired = desired(from_ref(&overlay), index, 2);
             desired.balance.vips = vec![vip(&overlay, 100, backends)];
-            lab.hosts[host].apply(desired);
+            host.apply(desired);
         }
         let replies = (0..CALLS).map(|_| read_response(&containers[0], overlay.ip(100), 8080));
         let answers = answers(replies);
@@ -104,12 +104,12 @@ fn sticky_client_reaches_one_backend_through_any_host() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);
     let backends = [11, 12, 21].map(|last| overlay.ip(last));
-    for host in 0..2 {
+    for (index, host) in lab.hosts[..2].iter_mut().enumerate() {
         let mut port = published(Protocol::Tcp, 80, &backends);
         port.sticky = true;
-        let mut desired = desired(from_ref(&overlay), host, 2);
+        let mut desired = desired(from_ref(&overlay), index, 2);
         desired.balance.published = vec![port];
-        lab.hosts[host].apply(desired);
+        host.apply(desired);
     }
     let outside = lab.outside();
     // Different clients reach different backends: 40 of them do not all get the same one.

@@ -59,11 +59,11 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[11, 21])]);
     let outside = site.lab.outside();
-    for host in 0..3 {
-        let address = site.lab.hosts[host].address;
+    for (index, host) in site.lab.hosts[..3].iter().enumerate() {
+        let address = host.address;
         let replies = distinct_responses(SAMPLE_CALLS, || read_response(&outside, address, 80));
         let both = [format!("a {CLIENT}"), format!("c {CLIENT}")];
-        assert_eq!(replies, both.into_iter().collect(), "host {host}");
+        assert_eq!(replies, both.into_iter().collect(), "host {index}");
     }
 }
 
@@ -115,14 +115,14 @@ fn only_balanced_traffic_passes_the_engine_filter() {
     ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
     assert_unreachable(&outside, site.overlay.ip(11), 8080);
     // A starting engine rewrites its chains.
-    for host in 0..3 {
-        exec(&site.lab.hosts[host].netns, "iptables", "-F DOCKER-USER");
-        site.lab.hosts[host].reconcile();
+    for host in &mut site.lab.hosts[..3] {
+        exec(&host.netns, "iptables", "-F DOCKER-USER");
+        host.reconcile();
     }
     check(&site);
-    for host in 0..3 {
-        site.lab.hosts[host].remove();
-        let rules = exec(&site.lab.hosts[host].netns, "iptables", "-S DOCKER-USER");
+    for host in &mut site.lab.hosts[..3] {
+        host.remove();
+        let rules = exec(&host.netns, "iptables", "-S DOCKER-USER");
         assert_eq!(rules, "-N DOCKER-USER\n");
     }
 }
@@ -303,17 +303,17 @@ fn a_task_on_several_networks_answers_outside_clients_over_any_of_them() {
     }
     let task = lab.add_container(0, &[("dpbr1", default.ip(11)), ("dpbr2", other.ip(11))]);
     let _server = Server::start(&task, 8080, "a");
-    for host in 0..2 {
-        let mut desired = desired(&[default.clone(), other.clone()], host, 2);
+    for (index, host) in lab.hosts[..2].iter_mut().enumerate() {
+        let mut desired = desired(&[default.clone(), other.clone()], index, 2);
         desired.balance.published = vec![
             published(Protocol::Tcp, 80, &[default.ip(11)]),
             published(Protocol::Tcp, 81, &[other.ip(11)]),
         ];
-        lab.hosts[host].apply(desired);
+        host.apply(desired);
     }
     let outside = lab.outside();
-    for host in 0..2 {
-        let address = lab.hosts[host].address;
+    for host in &lab.hosts[..2] {
+        let address = host.address;
         assert_eq!(read_response(&outside, address, 80), format!("a {CLIENT}"));
         assert_eq!(read_response(&outside, address, 81), format!("a {CLIENT}"));
     }

@@ -39,11 +39,11 @@ fn a_published_port_answers_on_every_host_and_sees_the_client() {
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[11, 21])]);
     let outside = site.lab.outside();
-    for host in 0..3 {
-        let address = site.lab.hosts[host].address6;
+    for (index, host) in site.lab.hosts[..3].iter().enumerate() {
+        let address = host.address6;
         let replies = distinct_responses(SAMPLE_CALLS, || read_response(&outside, address, 80));
         let both = [format!("a {CLIENT}"), format!("c {CLIENT}")];
-        assert_eq!(replies, both.into_iter().collect(), "host {host}");
+        assert_eq!(replies, both.into_iter().collect(), "host {index}");
     }
 }
 
@@ -189,9 +189,9 @@ fn only_balanced_traffic_passes_the_engine_filter() {
     let route = "-6 route add fd00:0:0:1::/64 via fd77::1";
     ip(&outside, route);
     assert_unreachable(&outside, site.overlay.ip6(11), 8080);
-    for host in 0..3 {
-        site.lab.hosts[host].remove();
-        let rules = exec(&site.lab.hosts[host].netns, "ip6tables", "-S DOCKER-USER");
+    for host in &mut site.lab.hosts[..3] {
+        host.remove();
+        let rules = exec(&host.netns, "ip6tables", "-S DOCKER-USER");
         assert_eq!(rules, "-N DOCKER-USER\n");
     }
 }

@@ -34,8 +34,8 @@ pub(crate) fn pair_with(
             ip(netns, "link set eth0 mtu 1390");
         }
     }
-    for host in 0..2 {
-        lab.hosts[host].apply(desired(from_ref(&overlay), host, 2));
+    for (index, host) in lab.hosts[..2].iter_mut().enumerate() {
+        host.apply(desired(from_ref(&overlay), index, 2));
     }
     (lab, overlay, first, second)
 }

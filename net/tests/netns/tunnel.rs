@@ -158,10 +158,8 @@ fn vxlan(overlay: &Overlay, from: Ipv4Addr, to: Ipv4Addr, port: u16) -> Vec<u8> 
     let mut header = vec![0x45, 0, 0, 29, 0, 0, 0, 0, 64, 17, 0, 0];
     header.extend(from.octets());
     header.extend(to.octets());
-    let words = header.chunks_exact(2);
-    let sum: u32 = words
-        .map(|it| u32::from(u16::from_be_bytes([it[0], it[1]])))
-        .sum();
+    let words = header.as_chunks().0.iter();
+    let sum: u32 = words.map(|it| u32::from(u16::from_be_bytes(*it))).sum();
     let sum = !u16::try_from((sum & 0xffff) + (sum >> 16)).unwrap();
     header[10..12].copy_from_slice(&sum.to_be_bytes());
     packet.extend(header);
@@ -339,8 +337,8 @@ fn change_keys(in_user_space: &'static [usize]) {
             (&[1], &[1, 0]),
             (&[1], &[1]),
         ] {
-            for host in 0..2 {
-                lab.hosts[host].apply(with_keys(host, &keys, ours, theirs));
+            for (index, host) in lab.hosts[..2].iter_mut().enumerate() {
+                host.apply(with_keys(index, &keys, ours, theirs));
                 // Wait for a call that started after the change, besides the one in progress.
                 let before = load.calls();
                 WAIT.block_until("calls after a change", || load.calls() >= before + 2);

@@ -164,7 +164,7 @@ async fn write_for_ever(dir: PathBuf) {
             let first = values.get(&key).map_or(1, |value| value + 1);
             tokio::spawn(async move {
                 let mut raft = cluster.nodes[&cluster.leader().await].raft.clone();
-                for value in first.. {
+                for value in first..=u64::MAX {
                     if raft.propose(encode(key, value)).await.is_err() {
                         raft = cluster.nodes[&cluster.leader().await].raft.clone();
                         continue;

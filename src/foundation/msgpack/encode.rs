@@ -62,7 +62,7 @@ impl From<Error> for rmp_serde::encode::Error {
 }
 
 /// Discards the result of writing to memory, which cannot fail.
-fn written<T>(_: Result<T, ValueWriteError<std::convert::Infallible>>) {}
+fn written<T>(_: Result<T, ValueWriteError<!>>) {}
 
 struct Serializer<'a> {
     buffer: ByteBuf,

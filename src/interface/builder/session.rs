@@ -2,7 +2,6 @@
 //! that the engine can ask for a build's files, secrets, SSH agents and registry credentials.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
@@ -160,10 +159,7 @@ pub(super) async fn unwrap_bytes(
 }
 
 impl Services {
-    async fn respond(
-        self: Arc<Self>,
-        request: Request<Incoming>,
-    ) -> Result<Response<Body>, Infallible> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Body>, !> {
         Ok(grpc::response(self.answer(request).await))
     }
 

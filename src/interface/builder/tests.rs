@@ -1,7 +1,5 @@
 //! Builds against a scripted engine, and the rendering of BuildKit's progress.
 
-use std::convert::Infallible;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use bytes::Bytes;
@@ -68,10 +66,7 @@ impl ScriptedEngine {
         (engine, directory)
     }
 
-    async fn respond(
-        self: Arc<Self>,
-        mut request: Request<Incoming>,
-    ) -> Result<Response<Body>, Infallible> {
+    async fn respond(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Body>, !> {
         if request.version() == hyper::Version::HTTP_2 && !self.is_behind_proxy {
             return self.respond_to_grpc(request).await;
         }
@@ -111,7 +106,7 @@ impl ScriptedEngine {
     async fn respond_to_grpc(
         self: Arc<Self>,
         request: Request<Incoming>,
-    ) -> Result<Response<Body>, Infallible> {
+    ) -> Result<Response<Body>, !> {
         if !request.uri().path().ends_with("/Session") {
             return Ok(grpc::response(Ok(grpc::single(Vec::new()))));
         }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use argon2::password_hash::{self, SaltString};
 use argon2::{
-    Algorithm, Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _, Version,
+    Algorithm, Argon2, Params, PasswordHasher as _, PasswordVerifier as _, Version, password_hash,
 };
 use hyper::StatusCode;
 use swarmr_spec::secret::SecretPayload;
@@ -38,8 +37,8 @@ pub async fn verify(password: String, hash: Option<SecretPayload>) -> Result<boo
             return hash_now(&password).map(|_| false);
         };
         let text = String::from_utf8_lossy(hash.expose());
-        match hasher()?.verify_password(password.as_bytes(), &PasswordHash::new(&text)?) {
-            Err(password_hash::Error::Password) => Ok(false),
+        match hasher()?.verify_password(password.as_bytes(), &*text) {
+            Err(password_hash::Error::PasswordInvalid) => Ok(false),
             verified => verified.map(|()| true),
         }
     });
@@ -52,8 +51,8 @@ fn hasher() -> password_hash::Result<Argon2<'static>> {
 }
 
 fn hash_now(password: &str) -> password_hash::Result<String> {
-    let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>())?;
-    let hash = hasher()?.hash_password(password.as_bytes(), &salt)?;
+    let salt = rand::random::<[u8; 16]>();
+    let hash = hasher()?.hash_password_with_salt(password.as_bytes(), &salt)?;
     Ok(hash.to_string())
 }
 

@@ -109,7 +109,7 @@ impl Source {
         let settings = containers
             .find(|listed| listed.name == container.name)
             .or(inherited);
-        let label = Some(container.name).filter(|_| is_one_of_several);
+        let label = is_one_of_several.then_some(container.name);
         if let Some(label) = label {
             name.push_str(&format!("/{label}"));
         }

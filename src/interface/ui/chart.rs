@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::{mean, most};
 use swarmr_spec::Nanos;
 
@@ -27,12 +27,12 @@ pub(crate) struct Chart<'a> {
 }
 
 impl Chart<'_> {
-    pub(crate) fn render(&self) -> Markup {
+    pub(crate) fn render(&self) -> Html {
         self.render_with_marks(&[])
     }
 
     /// Also draws a vertical line at each of `marks`, which range from 0 to 1.
-    pub(crate) fn render_with_marks(&self, marks: &[f64]) -> Markup {
+    pub(crate) fn render_with_marks(&self, marks: &[f64]) -> Html {
         let samples = self.samples_with_current();
         let stats = [
             (self.now, "now"),

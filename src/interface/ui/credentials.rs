@@ -1,7 +1,7 @@
 //! Hides values that look like credentials until they are clicked. This guards against onlookers and
 //! screenshots, not against the user, who can read the same specs through the API.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_compose::application::is_credential_name;
 
 const PEM_START: &str = "-----BEGIN ";
@@ -36,7 +36,7 @@ fn find_in_command(command: &str) -> Option<usize> {
     find(command).into_iter().chain(after_option).min()
 }
 
-fn line(text: &str, start: Option<usize>) -> Markup {
+fn line(text: &str, start: Option<usize>) -> Html {
     html! {
         div.line {
             @if let Some(start) = start {
@@ -48,18 +48,18 @@ fn line(text: &str, start: Option<usize>) -> Markup {
 }
 
 /// Renders one line for each text, which is hidden from its first credential on.
-pub(crate) fn lines(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Markup {
+pub(crate) fn lines(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Html {
     html! { @for text in texts { (line(text.as_ref(), find(text.as_ref()))) } }
 }
 
 /// Renders a command or a probe.
-pub(crate) fn command(text: &str) -> Markup {
+pub(crate) fn command(text: &str) -> Html {
     let start = find_in_command(text);
     html! { @if start.is_some() { (line(text, start)) } @else { (text) } }
 }
 
 /// Renders a YAML file.
-pub(crate) fn yaml(content: &str) -> Markup {
+pub(crate) fn yaml(content: &str) -> Html {
     html! { @for (text, start) in yaml_entries(content) { (line(&text, start)) } }
 }
 

@@ -1,7 +1,7 @@
 //! The layout around every view: navigation, search and the signed-in role.
 
 use hyper::{Response, StatusCode};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use swarmr_api_types::format::namespace::grants;
 use swarmr_http_server::{Body, PAGE, Refusal, UiRequest};
 use swarmr_spec::namespace::DEFAULT;
@@ -58,16 +58,16 @@ impl<'a> Layout<'a> {
         self
     }
 
-    pub(crate) fn answer(&self, status: StatusCode, body: Markup) -> Response<Body> {
+    pub(crate) fn answer(&self, status: StatusCode, body: Html) -> Response<Body> {
         reply::html(status, self.wrap_body(body))
     }
 
     /// Responds with a page whose script injects styles that carry `nonce`.
-    pub(crate) fn respond_with_styles(&self, body: Markup, nonce: &str) -> Response<Body> {
+    pub(crate) fn respond_with_styles(&self, body: Html, nonce: &str) -> Response<Body> {
         reply::html_with_styles(self.wrap_body(body), nonce)
     }
 
-    fn wrap_body(&self, body: Markup) -> Markup {
+    fn wrap_body(&self, body: Html) -> Html {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -96,7 +96,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn header(&self, ui_user: &UiUser) -> Markup {
+    fn header(&self, ui_user: &UiUser) -> Html {
         html! {
             header {
                 a.brand href=(PAGE) { img src=(ICON.href()) alt=""; "swarmr" }
@@ -188,12 +188,12 @@ pub(crate) fn show(
     layout.answer(StatusCode::OK, body)
 }
 
-pub(crate) fn parts(rendered: &RenderedView) -> Markup {
+pub(crate) fn parts(rendered: &RenderedView) -> Html {
     html! { @for part in &rendered.parts { (part.markup) } }
 }
 
 /// Tells a user of namespaces how to name a new object.
-pub(crate) fn naming_hint(ui_user: &UiUser) -> Markup {
+pub(crate) fn naming_hint(ui_user: &UiUser) -> Html {
     let roles = ui_user.api_client.namespaces();
     let names = roles.into_iter().flat_map(|roles| roles.0.keys());
     let prefixes: Vec<&String> = names.filter(|name| *name != DEFAULT).collect();

@@ -53,7 +53,7 @@ type PartDigest = (String, u64);
 fn part_digests(rendered: &RenderedView) -> Vec<PartDigest> {
     let parts = rendered.parts.iter();
     parts
-        .map(|part| (part.id.clone(), digest(&part.markup.0)))
+        .map(|part| (part.id.clone(), digest(&part.markup.clone().into_string())))
         .collect()
 }
 
@@ -201,14 +201,15 @@ fn changes(sent: &[PartDigest], part_digests: &[PartDigest], rendered: &Rendered
     }
     let pairs = rendered.parts.iter().zip(sent.iter().zip(part_digests));
     let changed = pairs.filter(|(_, (old, sent))| old != sent);
-    let events = changed.map(|(part, _)| replace_part_event(&part.id, &part.markup.0));
+    let events =
+        changed.map(|(part, _)| replace_part_event(&part.id, &part.markup.clone().into_string()));
     with_id(events.collect(), part_digests)
 }
 
 /// Returns an event that replaces all parts at once. Used when the set of parts has changed.
 fn all(rendered: &RenderedView, part_digests: &[PartDigest]) -> String {
     with_id(
-        vec![replace_part_event("parts", &parts(rendered).0)],
+        vec![replace_part_event("parts", &parts(rendered).into_string())],
         part_digests,
     )
 }

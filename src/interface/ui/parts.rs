@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::task::readiness;
 use swarmr_api_types::format::{age, short_id, word};
 use swarmr_api_types::route::object::ObjectKind;
@@ -28,10 +28,10 @@ pub(crate) struct RenderedView {
     /// CSS class for the layout of the parts. Empty if they are stacked vertically.
     pub(crate) layout_class: &'static str,
     /// Controls above the parts. They are never replaced, because the user may be typing there.
-    pub(crate) tools: Markup,
+    pub(crate) tools: Html,
     pub(crate) parts: Vec<Part>,
     /// The streaming list below the parts, if the view has one.
-    pub(crate) feed: Option<Markup>,
+    pub(crate) feed: Option<Html>,
 }
 
 /// A part of a view, which is replaced as a whole when it changes. Its ID is unique within the
@@ -39,7 +39,7 @@ pub(crate) struct RenderedView {
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) id: String,
-    pub(crate) markup: Markup,
+    pub(crate) markup: Html,
 }
 
 impl RenderedView {
@@ -47,7 +47,7 @@ impl RenderedView {
         Self {
             title: title.into(),
             layout_class: "",
-            tools: Markup::default(),
+            tools: Html::default(),
             parts,
             feed: None,
         }
@@ -56,7 +56,7 @@ impl RenderedView {
 
 impl Part {
     /// Creates a part without a heading or a frame.
-    pub(crate) fn plain(id: &str, body: Markup) -> Self {
+    pub(crate) fn plain(id: &str, body: Html) -> Self {
         Self {
             id: id.to_owned(),
             markup: html! { div id=(id) { (body) } },
@@ -65,7 +65,7 @@ impl Part {
 
     /// Creates a section with a heading. Without a body it is hidden but present, so that an update
     /// can fill it.
-    pub(crate) fn section(id: &str, heading: &str, body: Option<Markup>) -> Self {
+    pub(crate) fn section(id: &str, heading: &str, body: Option<Html>) -> Self {
         let markup = match body {
             None => html! { section id=(id) hidden {} },
             Some(body) => html! {
@@ -121,12 +121,12 @@ impl Tone {
     }
 }
 
-pub(crate) fn state(tone: Tone, label: &str) -> Markup {
+pub(crate) fn state(tone: Tone, label: &str) -> Html {
     html! { span.state.(tone.class()) { (label) } }
 }
 
 /// Renders a task's state.
-pub(crate) fn task_state(task: &Task) -> Markup {
+pub(crate) fn task_state(task: &Task) -> Html {
     if is_unready(task) {
         state(Tone::Busy, "running, not ready")
     } else if task.is_paused() {
@@ -142,9 +142,9 @@ pub(crate) fn is_unready(task: &Task) -> bool {
 }
 
 /// Renders why a task is not ready, how often its containers have restarted, and its preemption.
-pub(crate) fn task_remarks(task: &Task, state: &State) -> Markup {
+pub(crate) fn task_remarks(task: &Task, state: &State) -> Html {
     if task.preempted_by.is_none() && task.detail().is_none() {
-        return Markup::default();
+        return Html::default();
     }
     let shown = swarmr_api_types::task::render(task, state);
     let preempted = shown.swarmr.as_ref().filter(|it| it.preempted);
@@ -165,7 +165,7 @@ pub(crate) fn task_remarks(task: &Task, state: &State) -> Markup {
 }
 
 /// Renders a link to the namespace of the object `name`, if the cluster has namespaces.
-pub(crate) fn namespace_link(state: &State, name: &str) -> Markup {
+pub(crate) fn namespace_link(state: &State, name: &str) -> Html {
     let namespace = state.has_namespaces().then(|| state.namespace_of(name));
     links(namespace, ObjectKind::Namespace.path())
 }
@@ -174,13 +174,13 @@ pub(crate) fn not_found(kind: ObjectKind, name: &str) -> String {
     format!("{} {name} not found", kind.noun())
 }
 
-pub(crate) fn labels(labels: &Labels) -> Markup {
+pub(crate) fn labels(labels: &Labels) -> Html {
     let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
     html! { (labels.collect::<Vec<_>>().join(", ")) }
 }
 
 /// Renders a message that was written for a terminal, with what it has between backticks as code.
-pub(crate) fn message(text: &impl ToString) -> Markup {
+pub(crate) fn message(text: &impl ToString) -> Html {
     let text = text.to_string();
     let is_paired = text.matches('`').count().is_multiple_of(2);
     html! {
@@ -193,12 +193,12 @@ pub(crate) fn message(text: &impl ToString) -> Markup {
 }
 
 /// Renders how long ago a time was.
-pub(crate) fn ago(then: Timestamp, now: Timestamp) -> Markup {
+pub(crate) fn ago(then: Timestamp, now: Timestamp) -> Html {
     html! { time datetime=(then.whole_seconds()) { (age::ago(then, now)) } }
 }
 
 /// Renders the time until an expiry, or since it.
-pub(crate) fn until(then: Timestamp, now: Timestamp) -> Markup {
+pub(crate) fn until(then: Timestamp, now: Timestamp) -> Html {
     if then <= now {
         return html! { "expired " (ago(then, now)) };
     }
@@ -212,23 +212,23 @@ pub(crate) fn path(parts: &[&str]) -> String {
     std::iter::once(PAGE.to_owned()).chain(parts).collect()
 }
 
-pub(crate) fn service_link(name: &str) -> Markup {
+pub(crate) fn service_link(name: &str) -> Html {
     html! { a href=(path(&["services", name])) { (name) } }
 }
 
-pub(crate) fn node_link(node: &Node) -> Markup {
+pub(crate) fn node_link(node: &Node) -> Html {
     html! { a href=(path(&["nodes", &node.id.to_string()])) { (node.name_text()) } }
 }
 
-pub(crate) fn task_link(task: &Task, label: &str) -> Markup {
+pub(crate) fn task_link(task: &Task, label: &str) -> Html {
     html! { a href=(path(&["tasks", &task.id.to_string()])) { (label) } }
 }
 
-pub(crate) fn network_link(network: &Network) -> Markup {
+pub(crate) fn network_link(network: &Network) -> Html {
     html! { a href=(path(&["networks", network.name()])) { (network.name()) } }
 }
 
-pub(crate) fn volume_link(name: &str) -> Markup {
+pub(crate) fn volume_link(name: &str) -> Html {
     html! { a href=(path(&["volumes", name])) { (name) } }
 }
 
@@ -254,7 +254,7 @@ pub(crate) fn releases_path(stack: &str) -> String {
     path(&["stacks", stack, "releases"])
 }
 
-pub(crate) fn release_link(stack: &str, number: u64, label: &str) -> Markup {
+pub(crate) fn release_link(stack: &str, number: u64, label: &str) -> Html {
     html! { a href={ (releases_path(stack)) "/" (number) } { (label) } }
 }
 
@@ -268,7 +268,7 @@ pub(crate) fn file_name<'a>(source: &ReleaseSource, file: &'a ReleaseFile) -> &'
 }
 
 /// Renders a route's host and path, as a link to the host's view.
-pub(crate) fn route_link(host: &str, prefix: &str) -> Markup {
+pub(crate) fn route_link(host: &str, prefix: &str) -> Html {
     html! { a href=(path(&["routes", host])) { (host) @if prefix != "/" { (prefix) } } }
 }
 
@@ -293,7 +293,7 @@ pub(crate) fn short_digests(text: &str) -> String {
 }
 
 /// Renders a table's column headings.
-pub(crate) fn head(columns: &[&str]) -> Markup {
+pub(crate) fn head(columns: &[&str]) -> Html {
     html! { thead { tr { @for name in columns { th scope="col" { (name) } } } } }
 }
 
@@ -324,13 +324,13 @@ pub(crate) fn find_task_by_slot<'a>(state: &'a State, name: &str) -> Option<&'a 
 }
 
 /// Renders a list that the script appends to. `label` is its accessible name.
-pub(crate) fn feed_list(label: &str, lines: impl IntoIterator<Item = Markup>) -> Markup {
+pub(crate) fn feed_list(label: &str, lines: impl IntoIterator<Item = Html>) -> Html {
     // `tabindex` lets keyboard users scroll it.
     html! { ol #feed tabindex="0" aria-label=(label) { @for line in lines { (line) } } }
 }
 
 /// Renders comma-separated links to the named objects of one type.
-pub(crate) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) -> Markup {
+pub(crate) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) -> Html {
     html! {
         @for (index, name) in names.into_iter().enumerate() {
             @if index > 0 { ", " }
@@ -340,10 +340,10 @@ pub(crate) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) ->
 }
 
 /// Renders a description list, omitting empty values.
-pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
+pub(crate) fn facts(facts: &[(&str, Html)]) -> Html {
     html! {
         dl.facts {
-            @for (name, value) in facts.iter().filter(|(_, value)| !value.0.is_empty()) {
+            @for (name, value) in facts.iter().filter(|(_, value)| !is_empty(value)) {
                 div { dt { (name) } dd { (value) } }
             }
         }
@@ -351,7 +351,7 @@ pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
 }
 
 /// Renders comma-separated items, such as ports or addresses, without line breaks inside an item.
-pub(crate) fn unbroken(items: &str) -> Markup {
+pub(crate) fn unbroken(items: &str) -> Html {
     let items = items.split(", ").filter(|item| !item.is_empty());
     html! {
         @for (index, item) in items.enumerate() {
@@ -362,7 +362,7 @@ pub(crate) fn unbroken(items: &str) -> Markup {
 }
 
 /// Renders the placeholder for an empty list, with the commands that create such an object.
-pub(crate) fn empty_state(commands: &[&str]) -> Markup {
+pub(crate) fn empty_state(commands: &[&str]) -> Html {
     html! {
         p {
             "None yet. Create one with "
@@ -376,7 +376,7 @@ pub(crate) fn empty_state(commands: &[&str]) -> Markup {
 }
 
 /// Renders the first items of a possibly long list. Returns `None` if it is empty.
-pub(crate) fn short_list<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup> {
+pub(crate) fn short_list<T>(items: &[T], item: impl Fn(&T) -> Html) -> Option<Html> {
     let left = items.len().saturating_sub(MAX_LIST_ITEMS);
     (!items.is_empty()).then(|| {
         html! {
@@ -389,7 +389,7 @@ pub(crate) fn short_list<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<
 }
 
 /// Paginates a list. Returns the requested page's rows and the links to other pages.
-pub(crate) fn paginate<'a, T>(all: &'a [T], limit: usize, ctx: &ViewContext) -> (&'a [T], Markup) {
+pub(crate) fn paginate<'a, T>(all: &'a [T], limit: usize, ctx: &ViewContext) -> (&'a [T], Html) {
     let last = all.len().div_ceil(limit).max(1);
     let requested: Option<usize> = ctx.query.get("page").and_then(|page| page.parse().ok());
     let page = requested.unwrap_or(1).clamp(1, last);
@@ -414,13 +414,20 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
+pub(crate) fn is_empty(html: &Html) -> bool {
+    html.clone().into_string().is_empty()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_message_has_its_commands_as_code() {
-        assert_eq!(message(&"run `a <b>`.").0, "run <code>a &lt;b&gt;</code>.");
-        assert_eq!(message(&"one ` only").0, "one ` only");
+        assert_eq!(
+            message(&"run `a <b>`.").into_string(),
+            "run <code>a &lt;b&gt;</code>."
+        );
+        assert_eq!(message(&"one ` only").into_string(), "one ` only");
     }
 }

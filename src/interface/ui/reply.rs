@@ -5,21 +5,21 @@ use hyper::header::{
     REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::{Response, StatusCode};
-use maud::Markup;
+use maud::Html;
 use swarmr_http_server::{Body, whole};
 
 /// Forbids external resources, inline scripts and styles, and framing.
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; \
     object-src 'none'";
 
-pub(crate) fn html(status: StatusCode, markup: Markup) -> Response<Body> {
+pub(crate) fn html(status: StatusCode, markup: Html) -> Response<Body> {
     let mut response = plain("text/html; charset=utf-8", whole(markup.into_string()));
     *response.status_mut() = status;
     response
 }
 
 /// Like `html`, but allows injected styles that carry `nonce`, and `style` attributes.
-pub(crate) fn html_with_styles(markup: Markup, nonce: &str) -> Response<Body> {
+pub(crate) fn html_with_styles(markup: Html, nonce: &str) -> Response<Body> {
     let mut response = html(StatusCode::OK, markup);
     let policy =
         format!("{POLICY}; style-src 'self' 'nonce-{nonce}'; style-src-attr 'unsafe-inline'");

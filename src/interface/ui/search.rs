@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::{Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{familiar_image, natural};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::uri::encode;
@@ -80,7 +80,7 @@ async fn image_names(api_client: &InProcessClient, asks_nodes: bool) -> BTreeSet
     names
 }
 
-fn list(hits: &[Hit]) -> Markup {
+fn list(hits: &[Hit]) -> Html {
     html! {
         @if hits.is_empty() { p { "No results." } } @else {
             ul { @for hit in hits { li { a href=(hit.href) { (hit.name) } " " (hit.kind) } } }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::destination::StoredBackup;
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::volume::Volume;
@@ -93,7 +93,7 @@ pub(crate) fn render(ctx: &ViewContext, volume: &Volume) -> Part {
     Part::section("stored", "Stored backups", is_shown.then_some(body))
 }
 
-fn row(ctx: &ViewContext, volume: &Volume, backup: &StoredBackup) -> Markup {
+fn row(ctx: &ViewContext, volume: &Volume, backup: &StoredBackup) -> Html {
     let mut query = vec![("id", backup.id.as_str()), ("from", &backup.destination)];
     // Each copy of an unbound volume has its own backups.
     if volume.node_id.is_none() && volume.copies.iter().any(|it| it.node == backup.node) {

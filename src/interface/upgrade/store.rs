@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use digest_io::IoWrapper;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarmr_os::file::{PRIVATE, write_atomically};
@@ -223,13 +224,13 @@ impl Store {
 pub(crate) fn digest_of(path: &Path) -> Result<Digest> {
     let what = || format!("cannot read {}", path.display());
     let file = File::open(path).with_context(what)?;
-    let mut hasher = Sha256::new();
+    let mut hasher = IoWrapper(Sha256::new());
     io::copy(
         &mut BufReader::with_capacity(CHUNK_BYTES, file),
         &mut hasher,
     )
     .with_context(what)?;
-    Ok(Digest::from_bytes(hasher.finalize().into()))
+    Ok(Digest::from_bytes(hasher.0.finalize().into()))
 }
 
 pub(crate) fn verify(path: &Path, expected: Digest) -> Result<()> {

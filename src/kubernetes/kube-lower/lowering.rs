@@ -30,7 +30,7 @@ impl<'a> Lowering<'a> {
         object: &Value,
         seed: u128,
     ) -> Self {
-        let namespace = Some(namespace_of(object)).filter(|_| resource.namespaced);
+        let namespace = resource.namespaced.then_some(namespace_of(object));
         Self {
             state,
             resource,

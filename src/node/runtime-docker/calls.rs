@@ -9,8 +9,9 @@ use bollard::auth::DockerCredentials;
 use bollard::models::{ContainerCreateBody, NetworkConnectRequest};
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, CreateImageOptionsBuilder, EventsOptionsBuilder,
-    InspectContainerOptions, InspectContainerOptionsBuilder, ListContainersOptionsBuilder,
-    RemoveContainerOptionsBuilder, StartContainerOptions, StopContainerOptionsBuilder,
+    InspectContainerOptions, InspectContainerOptionsBuilder, InspectImageOptions,
+    ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
+    StopContainerOptionsBuilder,
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -134,7 +135,13 @@ impl Runtime for Docker {
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError> {
         let client = self.client().await?;
-        if policy == PullPolicy::Missing && client.bollard.inspect_image(image).await.is_ok() {
+        if policy == PullPolicy::Missing
+            && client
+                .bollard
+                .inspect_image(image, None::<InspectImageOptions>)
+                .await
+                .is_ok()
+        {
             return Ok(());
         }
         let options = CreateImageOptionsBuilder::default()
@@ -195,6 +202,7 @@ impl Runtime for Docker {
             .bollard
             .start_container(container, None::<StartContainerOptions>)
             .await
+            .map(drop)
             .map_err(|error| runtime_error(Call::Container, error))
     }
 
@@ -209,6 +217,7 @@ impl Runtime for Docker {
             .bollard
             .stop_container(container, Some(options))
             .await
+            .map(drop)
             .map_err(|error| runtime_error(Call::Container, error))
     }
 
@@ -575,7 +584,10 @@ async fn create_from_tag(
     };
     let pinned = Some(desired.spec.image.as_str());
     // Even a container that never starts fills empty volumes with its image's files.
-    let tagged = client.bollard.inspect_image(tag).await;
+    let tagged = client
+        .bollard
+        .inspect_image(tag, None::<InspectImageOptions>)
+        .await;
     if !tagged.is_ok_and(|image| image.id.as_deref() == pinned) {
         return Ok(None);
     }

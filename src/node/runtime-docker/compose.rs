@@ -9,7 +9,8 @@ use bollard::models::{
     RestartPolicyNameEnum,
 };
 use bollard::query_parameters::{
-    InspectContainerOptions, ListContainersOptionsBuilder, ListNetworksOptionsBuilder,
+    InspectContainerOptions, InspectImageOptions, ListContainersOptionsBuilder,
+    ListNetworksOptionsBuilder,
 };
 use swarmr_runtime::{LABEL_TASK, RuntimeError};
 use swarmr_spec::import::{
@@ -75,7 +76,11 @@ pub(crate) async fn project(client: &Client, name: &str) -> Result<ComposeProjec
 /// restored, which lists it too.
 async fn moved_tag(client: &Client, tag: Option<String>, id: &str) -> Option<String> {
     let tag = tag?;
-    let has_moved = match client.bollard.inspect_image(&tag).await {
+    let has_moved = match client
+        .bollard
+        .inspect_image(&tag, None::<InspectImageOptions>)
+        .await
+    {
         Ok(image) => image.id.is_some_and(|it| it != id),
         Err(Error::DockerResponseServerError { status_code, .. }) => status_code == 404,
         Err(_) => false,
@@ -87,7 +92,10 @@ async fn image_has_label(client: &Client, image: Option<&str>) -> bool {
     let Some(image) = image else {
         return false;
     };
-    let found = client.bollard.inspect_image(image).await;
+    let found = client
+        .bollard
+        .inspect_image(image, None::<InspectImageOptions>)
+        .await;
     let labels = found.ok().and_then(|it| it.config?.labels);
     labels.is_some_and(|it| it.contains_key(PROJECT_LABEL))
 }

@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use bollard::errors::Error;
 use bollard::models::{EventMessage, ImageInspect, ImageSummary};
 use bollard::query_parameters::{
-    EventsOptionsBuilder, ImportImageOptionsBuilder, ListContainersOptionsBuilder,
-    ListImagesOptionsBuilder, PruneBuildOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+    EventsOptionsBuilder, ExportImageOptions, ImportImageOptionsBuilder, InspectImageOptions,
+    ListContainersOptionsBuilder, ListImagesOptionsBuilder, PruneBuildOptionsBuilder,
+    RemoveImageOptions, TagImageOptionsBuilder,
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -47,7 +48,9 @@ impl ImageEngine for Docker {
         let docker = self.clone();
         let archive = async move {
             let client = docker.client().await?;
-            let archive = client.bollard.export_image(&image.to_string());
+            let archive = client
+                .bollard
+                .export_image(&image.to_string(), None::<ExportImageOptions>);
             Ok(archive
                 .map_err(|error| runtime_error(Call::Image, error))
                 .boxed())
@@ -215,7 +218,11 @@ impl Docker {
             return Ok(None);
         }
         let client = self.client().await?;
-        let found = match client.bollard.inspect_image(reference).await {
+        let found = match client
+            .bollard
+            .inspect_image(reference, None::<InspectImageOptions>)
+            .await
+        {
             Err(Error::JsonDataError { .. }) => {
                 return self.find_incomplete(reference).await.map(Some);
             }

@@ -2,7 +2,7 @@
 //! imported into the engine, so that it needs no registry.
 
 use bollard::models::ImageInspect;
-use bollard::query_parameters::CreateImageOptionsBuilder;
+use bollard::query_parameters::{CreateImageOptionsBuilder, InspectImageOptions};
 use futures::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 use swarmr_runtime::{RuntimeError, SANDBOX_IMAGE, SANDBOX_PROGRAM};
@@ -40,7 +40,10 @@ const AARCH64: [u32; 7] = [
 /// Imports the image, unless the engine has it. Another image under its name is replaced.
 pub(crate) async fn ensure_image(client: &Client) -> Result<(), RuntimeError> {
     let failed = |error| runtime_error(Call::Image, error);
-    let present = client.bollard.inspect_image(SANDBOX_IMAGE).await;
+    let present = client
+        .bollard
+        .inspect_image(SANDBOX_IMAGE, None::<InspectImageOptions>)
+        .await;
     if present.is_ok_and(|image| is_genuine(&image)) {
         return Ok(());
     }

@@ -1,6 +1,5 @@
 //! An ACME server on loopback, for one order at a time. It does not verify signatures.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
@@ -107,7 +106,7 @@ async fn handle(
     shared: Arc<Mutex<AcmeState>>,
     base: String,
     request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+) -> Result<Response<Full<Bytes>>, !> {
     let (head, body) = request.into_parts();
     let body = body
         .collect()

@@ -35,7 +35,10 @@ fn check(host: &Host, modules: &str) -> Result<()> {
     let browse =
         |person: &str, url: &str| sh(&format!("{HERE}/browse {person}.jar {person} '{url}'"));
 
-    launch("provider", &format!("node {HERE}/provider.mjs {modules} ."))?;
+    launch(
+        "provider",
+        &format!("{modules}/node {HERE}/provider.mjs {modules} ."),
+    )?;
     host.start_fake_daemon(&[])?;
     sh("swarmr init && swarmr update --api-port 2376 && swarmr namespace create shop")?;
     wait_for(

@@ -149,7 +149,7 @@ impl Renderer<'_> {
         }));
         for (group, addresses) in &partition.groups {
             let digest = Sha256::digest(group);
-            let set = format!("group_{:.16}", format!("{digest:x}"));
+            let set = format!("group_{:.16}", hex::encode(digest));
             self.add_addresses(&set, addresses);
             rules.extend(both(|ip| {
                 format!("{ip} saddr @{set}_{ip} {ip} daddr @{set}_{ip} accept")

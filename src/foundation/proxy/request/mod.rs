@@ -13,7 +13,6 @@ mod redirect;
 mod ui_cookies;
 mod upload;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use admit::{Admission, Admitted, admit};
@@ -40,7 +39,7 @@ pub(crate) async fn handle(
     mut exchange: Exchange,
     request: Request<Incoming>,
     tunnel: Option<&TunnelSlot>,
-) -> Result<Response<ResponseBody>, Infallible> {
+) -> Result<Response<ResponseBody>, !> {
     let version = request.version();
     let response = respond(&mut exchange, request).await;
     let response = response.unwrap_or_else(|refusal| refusal.response().map(Reply::Generated));

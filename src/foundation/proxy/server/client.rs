@@ -135,7 +135,7 @@ impl Client {
             };
         }
         let older = |age: u32| (age > 0).then(|| age + 1);
-        if let Ok(age) = self.head_age.fetch_update(Relaxed, Relaxed, older) {
+        if let Ok(age) = self.head_age.try_update(Relaxed, Relaxed, older) {
             return if limits.tick * (age - 1) >= limits.header_timeout {
                 TickAction::Abort
             } else {

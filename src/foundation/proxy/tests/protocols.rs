@@ -1,7 +1,5 @@
 //! HTTP/1.1, HTTP/2, gRPC, upgrades and streaming.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use futures::channel::mpsc;
 use http::{HeaderMap, Request};
@@ -145,7 +143,7 @@ async fn http2_reaches_both_kinds_of_backend() {
 async fn grpc_streams_over_http2_with_trailers() {
     let fixture = TestProxy::new(vec![route("a.test", &[echo("web").await])]).await;
     let mut client = http2(RawConnection::connect(fixture.http).await.0).await;
-    let (frames, body) = mpsc::unbounded::<Result<Frame<Bytes>, Infallible>>();
+    let (frames, body) = mpsc::unbounded::<Result<Frame<Bytes>, !>>();
     let request = Request::post("http://a.test/pkg.Service/Method")
         .header("content-type", "application/grpc+proto")
         .header("te", "trailers");

@@ -1,6 +1,5 @@
 //! A proxy on two loopback ports, backends, and clients.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -189,7 +188,7 @@ where
         for (name, value) in request.headers() {
             response = response.header(format!("got-{name}"), value);
         }
-        Ok::<_, Infallible>(response.body(request.into_body()).unwrap())
+        Ok::<_, !>(response.body(request.into_body()).unwrap())
     });
     let builder = auto::Builder::new(TokioExecutor::new());
     let served = builder.serve_connection(TokioIo::new(socket), service);
@@ -299,7 +298,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> RawConnection<T> {
 pub(super) async fn http2<T, B>(socket: T) -> SendRequest<B>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    B: hyper::body::Body<Data = Bytes, Error = Infallible> + Unpin + Send + 'static,
+    B: hyper::body::Body<Data = Bytes, Error = !> + Unpin + Send + 'static,
 {
     let handshake =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(socket));

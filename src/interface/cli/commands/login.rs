@@ -3,7 +3,6 @@
 //! The CLI learns the cluster's CA from the browser, which trusts the web UI. The link carries
 //! a new public key, and the browser brings its certificate back to a port on loopback.
 
-use std::convert::Infallible;
 use std::future::ready;
 use std::net::Ipv4Addr;
 use std::sync::OnceLock;
@@ -152,7 +151,7 @@ async fn serve(stream: TcpStream, reply: &str) -> Option<OidcLogin> {
         } else {
             *response.status_mut() = StatusCode::NOT_FOUND;
         }
-        ready(Ok::<_, Infallible>(response))
+        ready(Ok::<_, !>(response))
     });
     let connection = http1::Builder::new()
         .keep_alive(false)

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use digest_io::IoWrapper;
 use sha2::{Digest as _, Sha256};
 
 use crate::connect::context::Context;
@@ -160,13 +161,13 @@ impl Artifact {
                 unusable("the name does not contain amd64 or arm64; keep the release's file name")
             })?,
         };
-        let mut digest = Sha256::new();
+        let mut digest = IoWrapper(Sha256::new());
         let size = io::copy(&mut header.as_slice().chain(file), &mut digest).map_err(unreadable)?;
         Ok(Self {
             path: path.to_owned(),
             kind,
             architecture,
-            sha256: format!("{:x}", digest.finalize()),
+            sha256: hex::encode(digest.0.finalize()),
             size,
         })
     }

@@ -4,7 +4,6 @@
 //! The server writes [`GREETING`] on a line. Then both speak HTTP/2, where each connection is a `CONNECT`
 //! stream with its own flow control and half-close. Clients and hosts of different releases meet here.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -49,10 +48,7 @@ pub async fn serve_relay(mut stdio: Pipe, socket: &Path) -> io::Result<()> {
     Ok(())
 }
 
-async fn respond(
-    request: Request<Incoming>,
-    socket: PathBuf,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn respond(request: Request<Incoming>, socket: PathBuf) -> Result<Response<Full<Bytes>>, !> {
     let target = request.uri().authority().map_or("", |it| it.as_str());
     let error = match connect(target, &socket).await {
         Ok(server) => {

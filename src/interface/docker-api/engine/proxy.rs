@@ -1,7 +1,6 @@
 //! The server of `swarmr/engine/1`: gives managers access to this node's engine, restricted to the
 //! containers of tasks and to builds.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +93,7 @@ impl EngineProxy {
         let proxy = self.clone();
         let service = service_fn(move |request| {
             let proxy = proxy.clone();
-            async move { Ok::<Response<Body>, Infallible>(proxy.handle_request(request).await) }
+            async move { Ok::<Response<Body>, !>(proxy.handle_request(request).await) }
         });
         let served = http1::Builder::new()
             .timer(TokioTimer::new())

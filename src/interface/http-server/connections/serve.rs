@@ -1,6 +1,5 @@
 //! Tracks what an HTTP connection is doing: its requests, responses and writes.
 
-use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -45,7 +44,7 @@ impl Slot {
         let service = service_fn(move |request| {
             let response = slot.clone().serve(request, refuse, handler.clone());
             let response = in_flight.clone().during(response);
-            async move { Ok::<_, Infallible>(response.await) }
+            async move { Ok::<_, !>(response.await) }
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())

@@ -1,7 +1,7 @@
 //! The confirmation page for a change, and its execution.
 
 use hyper::{Method, Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::planning::format_dry_run;
 use swarmr_api_types::planning::DryRun;
 use swarmr_http_server::{Body, InProcessClient, Refusal, UiRequest};
@@ -62,12 +62,7 @@ pub(crate) async fn apply(
     plan: PendingChange,
 ) -> Response<Body> {
     if plan.needs_choice() {
-        return confirmation_page(
-            ui_user,
-            &plan,
-            StatusCode::BAD_REQUEST,
-            Ok(Markup::default()),
-        );
+        return confirmation_page(ui_user, &plan, StatusCode::BAD_REQUEST, Ok(Html::default()));
     }
     let form = &ui_request.form;
     // A choice that was changed after the preview gets its own.
@@ -83,7 +78,7 @@ pub(crate) async fn apply(
     }
 }
 
-async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<Markup, Refusal> {
+async fn preview(api_client: &InProcessClient, plan: &PendingChange) -> Result<Html, Refusal> {
     match (&plan.choice, &plan.dry_run) {
         (
             Some(Choice::Node {
@@ -122,7 +117,7 @@ pub(super) fn confirmation_page(
     ui_user: &UiUser,
     plan: &PendingChange,
     status: StatusCode,
-    outcome: Result<Markup, Refusal>,
+    outcome: Result<Html, Refusal>,
 ) -> Response<Body> {
     let denial = rehearsal::authorize(&ui_user.api_client, plan).err();
     let can_apply = outcome.is_ok() && denial.is_none() && !plan.needs_choice();
@@ -163,7 +158,7 @@ pub(super) fn confirmation_page(
         .answer(status, body)
 }
 
-pub(super) fn planned_steps(steps: &str) -> Markup {
+pub(super) fn planned_steps(steps: &str) -> Html {
     html! {
         @if !steps.is_empty() {
             h2 { "Planned steps (seconds after the change)" }
@@ -172,7 +167,7 @@ pub(super) fn planned_steps(steps: &str) -> Markup {
     }
 }
 
-fn chooser(choice: &Choice) -> Markup {
+fn chooser(choice: &Choice) -> Html {
     html! {
         @match choice {
             Choice::Replicas(now) => label {

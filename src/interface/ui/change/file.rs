@@ -1,7 +1,7 @@
 //! The form that creates a secret or a config.
 
 use hyper::{Method, Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 use swarmr_client::api;
 use swarmr_http_server::{Body, Query, Refusal};
@@ -29,7 +29,7 @@ struct NewFile<'a> {
     data: Payload,
 }
 
-pub(crate) fn create_buttons(role: ClientRole) -> Markup {
+pub(crate) fn create_buttons(role: ClientRole) -> Html {
     html! {
         @if role >= required_role() {
             p.buttons {
@@ -86,7 +86,7 @@ fn render(
     name: &str,
     content: &str,
     refusal: Option<&Refusal>,
-) -> Markup {
+) -> Html {
     html! {
         (naming_hint(ui_user))
         form.fields.card method="post" {
@@ -108,7 +108,7 @@ fn render(
 }
 
 /// `verb` names the command that does the same with binary data.
-pub(super) fn content_field(kind: FileKind, content: &str, verb: &str) -> Markup {
+pub(super) fn content_field(kind: FileKind, content: &str, verb: &str) -> Html {
     html! {
         div.field {
             label for="content" { "Content" }

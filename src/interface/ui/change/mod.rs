@@ -17,7 +17,7 @@ mod service;
 mod volume;
 
 use hyper::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(crate) use self::after::After;
 pub(crate) use self::confirm::{apply, show_confirmation};
@@ -139,7 +139,7 @@ pub(crate) fn from_path(
 }
 
 /// Renders a button that links to the confirmation page, or nothing if the role is insufficient.
-pub(crate) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Markup {
+pub(crate) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Html {
     let href = format!(
         "{}{}",
         path(&[change.of(), name, change.path_segment()]),
@@ -149,10 +149,10 @@ pub(crate) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Mar
 }
 
 /// Renders a button that opens a service's form, or nothing if the role is insufficient.
-pub(crate) fn edit_button(role: ClientRole, service: &str) -> Markup {
+pub(crate) fn edit_button(role: ClientRole, service: &str) -> Html {
     html! { @if role >= form::required_role() { a.button href=(path(&["services", service, "edit"])) { "Edit" } } }
 }
 
-pub(crate) fn buttons<C: Change>(role: ClientRole, changes: &[C], name: &str) -> Markup {
+pub(crate) fn buttons<C: Change>(role: ClientRole, changes: &[C], name: &str) -> Html {
     html! { @for change in changes { (button(role, change, name)) } }
 }

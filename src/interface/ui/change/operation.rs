@@ -1,7 +1,7 @@
 //! Restores and failovers of a volume, and the cancellation of operations. The cluster carries them out.
 
 use hyper::{Response, StatusCode};
-use maud::Markup;
+use maud::Html;
 use swarmr_api_types::format::age;
 use swarmr_api_types::operation::{OperationCreate, VolumeFailover};
 use swarmr_api_types::protection::BackupRestore;
@@ -181,7 +181,7 @@ fn preview(
     match effect {
         Ok(effect) => {
             plan.effect = effect;
-            confirmation_page(ui_user, &plan, StatusCode::OK, Ok(Markup::default()))
+            confirmation_page(ui_user, &plan, StatusCode::OK, Ok(Html::default()))
         }
         Err(refusal) => confirmation_page(ui_user, &plan, refusal.status, Err(refusal)),
     }

@@ -1,7 +1,7 @@
 //! What the API would answer to a change, found without making it. The API's own checks decide, so a
 //! page offers no button that it would refuse.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::planning::format_drain_plan;
 use swarmr_api_types::route::object::{ObjectAction, ObjectKind};
 use swarmr_api_types::route::{Route, route};
@@ -38,21 +38,21 @@ pub(crate) fn authorize_service(
 pub(super) async fn try_out(
     api_client: &InProcessClient,
     plan: &PendingChange,
-) -> Result<Markup, Refusal> {
+) -> Result<Html, Refusal> {
     let state = api_client.state();
     let Some(op) = operation(&state, plan) else {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     };
     // A user who may not make the change may still see its dry run.
     if api_client.authorize(&op).is_ok() {
         api_client.try_out(&op)?;
     }
     let Op::UpdateNode { id, spec, .. } = op else {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     };
     let keeps_role = state.node(id).is_some_and(|it| it.spec.role == spec.role);
     if spec.availability != Availability::Drain || !keeps_role {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     }
     let request = api::nodes::plan_drain(&id.to_string());
     let drain = api_client.client().call(request).await?;

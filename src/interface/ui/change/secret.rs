@@ -1,7 +1,7 @@
 //! The form that rotates a secret, as `swarmr secret update` does. That of a stack is rotated by a release.
 
 use hyper::{Method, Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 use serde_json::{Value, json};
 use swarmr_client::api;
@@ -32,7 +32,7 @@ struct Renewal<'a> {
     data: Payload,
 }
 
-pub(crate) fn rotate_button(role: ClientRole, name: &str) -> Markup {
+pub(crate) fn rotate_button(role: ClientRole, name: &str) -> Html {
     html! { @if role >= required_role() { a.button href=(path(&["secrets", name, "rotate"])) { "Rotate" } } }
 }
 
@@ -120,7 +120,7 @@ async fn rotate(
 }
 
 /// Renders a dry run. What it would do does not depend on the content.
-async fn release_effect(api: &InProcessClient, secret: &Secret, stack: &str) -> Markup {
+async fn release_effect(api: &InProcessClient, secret: &Secret, stack: &str) -> Html {
     let planned = rotation::run(
         api,
         stack,
@@ -138,7 +138,7 @@ async fn release_effect(api: &InProcessClient, secret: &Secret, stack: &str) -> 
     }
 }
 
-fn renewal_effect(state: &State, secret: &Secret) -> Markup {
+fn renewal_effect(state: &State, secret: &Secret) -> Html {
     let name = &secret.spec.name;
     let mut updated = Vec::new();
     let mut others = Vec::new();
@@ -163,7 +163,7 @@ fn renewal_effect(state: &State, secret: &Secret) -> Markup {
     }
 }
 
-fn render(ui_user: &UiUser, secret: &Secret, effect: &Markup, refusal: Option<&Refusal>) -> Markup {
+fn render(ui_user: &UiUser, secret: &Secret, effect: &Html, refusal: Option<&Refusal>) -> Html {
     let name = &secret.spec.name;
     html! {
         p { "This replaces version " (secret.number) ". It does not change a password that a database has stored." }

@@ -1,6 +1,6 @@
 //! Renders log lines and events as items of a streaming list. Performs no I/O.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::Event;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_http_server::logs::LogLine;
@@ -14,7 +14,7 @@ use crate::parts::{path, task_link, task_name};
 const COLOURS: u128 = 12;
 
 /// Renders one list item. The script inserts it by its timestamp.
-fn item(at: Timestamp, level: Level, source_label: &Markup, text: &str) -> Markup {
+fn item(at: Timestamp, level: Level, source_label: &Html, text: &str) -> Html {
     let written = at.to_string();
     // Show the month, day and time, without the year.
     let shown = written.get(5..19).unwrap_or_default().replace('T', " ");
@@ -25,7 +25,7 @@ fn item(at: Timestamp, level: Level, source_label: &Markup, text: &str) -> Marku
     }
 }
 
-pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
+pub(crate) fn of_log(line: &LogLine, state: &State) -> Html {
     let level = if line.is_missing {
         Level::Error
     } else {
@@ -65,7 +65,7 @@ fn colour(task: &Task) -> String {
     format!("colour{}", place % COLOURS)
 }
 
-pub(crate) fn of_event(event: &Event) -> Markup {
+pub(crate) fn of_event(event: &Event) -> Html {
     let attributes = &event.actor.attributes;
     let name = attributes.get("name").unwrap_or(&event.actor.id);
     let place = match event.kind.as_str() {
@@ -171,7 +171,7 @@ mod tests {
             summarize(&task),
             "update: state running to failed, on n1, <oops>"
         );
-        let shown = of_event(&task).0;
+        let shown = of_event(&task).into_string();
         for part in [
             "class=\"error\"",
             "data-at=\"1795400838500000000\"",

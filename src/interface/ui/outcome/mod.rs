@@ -8,7 +8,7 @@ mod subject;
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_client::watch::Line;
 use swarmr_http_server::logs::{LogLine, LogQuery, LogSubject};
 use swarmr_http_server::{InProcessClient, Query};
@@ -111,7 +111,7 @@ impl Outcome {
     }
 }
 
-fn step(line: &Line) -> Markup {
+fn step(line: &Line) -> Html {
     html! {
         li {
             (line.id) ": "
@@ -122,7 +122,7 @@ fn step(line: &Line) -> Markup {
 }
 
 /// Renders the result of [`log_tail`].
-pub(crate) fn log(lines: &[String]) -> Markup {
+pub(crate) fn log(lines: &[String]) -> Html {
     html! { @if !lines.is_empty() { pre.log tabindex="0" aria-label="The end of the task's log" { (lines.join("\n")) } } }
 }
 

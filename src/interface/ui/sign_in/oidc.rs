@@ -5,7 +5,7 @@
 
 use hyper::header::{HeaderValue, REFRESH};
 use hyper::{Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::namespace::grants;
 use swarmr_api_types::oidc::START_PATH;
 use swarmr_api_types::uri::{decode, encode};
@@ -44,7 +44,7 @@ impl Cli {
 }
 
 /// A link, because the content security policy keeps a form from leading to another site.
-pub(super) fn link(ui_request: &UiRequest) -> Markup {
+pub(super) fn link(ui_request: &UiRequest) -> Html {
     let next = encode(destination(ui_request));
     html! { p { a.button.main href={ (START_PATH) "?next=" (next) } { "Sign in with single sign-on" } } }
 }

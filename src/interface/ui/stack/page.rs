@@ -1,7 +1,7 @@
 //! Renders the form that deploys a stack, with its diagnostics and its preview.
 
 use hyper::{Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::uri::encode;
 use swarmr_compose::{Finding, KeptProject};
 use swarmr_control::releases::KeptRelease;
@@ -75,7 +75,7 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft, outcome: Option<&Outcome>)
         .answer(status, body)
 }
 
-fn introduction(ui_user: &UiUser, draft: &Draft) -> Markup {
+fn introduction(ui_user: &UiUser, draft: &Draft) -> Html {
     let cluster = ui_user.api_client.state();
     let exists = cluster.stack_services(&draft.name).next().is_some();
     let profiles = &draft.source.profiles;
@@ -105,7 +105,7 @@ fn introduction(ui_user: &UiUser, draft: &Draft) -> Markup {
 }
 
 /// Says if the stack does not run the form's release, or if a later one was rolled back.
-fn other_releases(ui_user: &UiUser, draft: &Draft, base: &KeptRelease) -> Markup {
+fn other_releases(ui_user: &UiUser, draft: &Draft, base: &KeptRelease) -> Html {
     let cluster = ui_user.api_client.state();
     let history = cluster.stack_history(&draft.name);
     let current = history.and_then(|it| it.current()).map(|it| it.number);
@@ -128,7 +128,7 @@ fn other_releases(ui_user: &UiUser, draft: &Draft, base: &KeptRelease) -> Markup
     }
 }
 
-fn file(draft: &Draft, index: usize, findings: &[Finding]) -> Markup {
+fn file(draft: &Draft, index: usize, findings: &[Finding]) -> Html {
     let file = &draft.source.files[index];
     let id = file_field(index);
     let rows = match draft.base {
@@ -157,7 +157,7 @@ fn file(draft: &Draft, index: usize, findings: &[Finding]) -> Markup {
     }
 }
 
-fn variables(draft: &Draft, is_submitted: bool) -> Markup {
+fn variables(draft: &Draft, is_submitted: bool) -> Html {
     html! {
         @if !draft.variables.is_empty() {
             fieldset {
@@ -186,7 +186,7 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
     }
 }
 
-fn variable(variable: &Variable, needs_value: bool, is_submitted: bool) -> Markup {
+fn variable(variable: &Variable, needs_value: bool, is_submitted: bool) -> Html {
     let id = variable.value_field();
     let is_invalid = is_submitted && needs_value && variable.value.is_empty() && !variable.is_unset;
     let placeholder = if needs_value {
@@ -212,7 +212,7 @@ fn variable(variable: &Variable, needs_value: bool, is_submitted: bool) -> Marku
     }
 }
 
-fn preview(outcome: &Outcome) -> Markup {
+fn preview(outcome: &Outcome) -> Html {
     html! {
         section #preview tabindex="-1" aria-labelledby="preview-heading" {
             h2 #preview-heading {
@@ -234,7 +234,7 @@ fn preview(outcome: &Outcome) -> Markup {
 }
 
 /// Renders the findings, each with a link that the script uses to jump to its line.
-pub(super) fn findings(draft: &Draft, findings: &[Finding]) -> Markup {
+pub(super) fn findings(draft: &Draft, findings: &[Finding]) -> Html {
     let errors = findings.iter().filter(|it| it.is_error).count();
     html! {
         @if !findings.is_empty() {
@@ -244,7 +244,7 @@ pub(super) fn findings(draft: &Draft, findings: &[Finding]) -> Markup {
     }
 }
 
-fn finding(draft: &Draft, finding: &Finding) -> Markup {
+fn finding(draft: &Draft, finding: &Finding) -> Html {
     let line = finding.place.line;
     let files = &draft.source.files;
     let index = files.iter().position(|it| it.path == *finding.place.file);

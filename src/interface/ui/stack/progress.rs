@@ -3,7 +3,7 @@
 use std::io;
 
 use hyper::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 use swarmr_client::Client;
 use swarmr_client::deploy::{ChangeLog, DeployError, DeployMode, Plan, Reporter};
@@ -29,7 +29,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Renders the field with which a form names the changes that the user saw.
-    pub(super) fn previewed_field(&self) -> Markup {
+    pub(super) fn previewed_field(&self) -> Html {
         html! { input type="hidden" name="previewed" value=(digest(&self.changes)); }
     }
 
@@ -37,7 +37,7 @@ impl Progress {
         form.get("previewed") == Some(digest(&self.changes).to_string().as_str())
     }
 
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         html! {
             @if !self.changes.is_empty() { pre.changes { (short_digests(&self.changes.join("\n"))) } }
             @if !self.notes.is_empty() { ul.notes { @for note in &self.notes { li { (note) } } } }

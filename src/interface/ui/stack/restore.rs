@@ -1,7 +1,7 @@
 //! The confirmation page that returns a stack's data, and by default its code, to a snapshot or a backup.
 
 use hyper::{Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_api_types::stack_restore::{RestoreOptions, RestorePlan, RestoredCode};
 use swarmr_client::deploy::{ChangeLog, DeployMode, Plan};
@@ -107,7 +107,7 @@ fn identify(ui_user: &UiUser, stack: &str, plan: &Plan, params: &Query) -> Strin
     format!("{}-{last}-{choices}", plan.preview.digest)
 }
 
-fn chooser(params: &Query) -> Markup {
+fn chooser(params: &Query) -> Html {
     html! {
         p.tools.search {
             @match param(params, "id") {
@@ -125,11 +125,11 @@ fn chooser(params: &Query) -> Markup {
     }
 }
 
-fn cancel(stack: &str) -> Markup {
+fn cancel(stack: &str) -> Html {
     html! { a.button href=(stack_path(stack)) { "Cancel" } }
 }
 
-fn confirmation(ui_user: &UiUser, stack: &str, plan: &Plan, previewed: &str) -> Markup {
+fn confirmation(ui_user: &UiUser, stack: &str, plan: &Plan, previewed: &str) -> Html {
     let log = ProgressLog::default();
     if let Err(error) = plan.report(&mut ChangeLog::new(&log, DeployMode::DryRun, false)) {
         return html! { p.refusal { (message(&refusal_of(error.into()).message)) } };

@@ -155,7 +155,9 @@ fn compare(ctx: &ViewContext, views: &[(&str, View)]) -> Vec<String> {
     for (name, view) in views {
         let rendered = view.render(ctx).unwrap();
         let feed = rendered.feed.clone().unwrap_or_default();
-        let html = rendered.tools.0.clone() + &parts(&rendered).0 + &feed.0;
+        let html = rendered.tools.clone().into_string()
+            + &parts(&rendered).into_string()
+            + &feed.into_string();
         // One element per line keeps diffs readable.
         let html = html.replace("><", ">\n<") + "\n";
         let golden = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -246,7 +248,7 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
         volumes: vec![measured],
         errors: Vec::new(),
     })));
-    let html = parts(&View::Volumes.render(&ctx).unwrap()).0;
+    let html = parts(&View::Volumes.render(&ctx).unwrap()).into_string();
     for expected in [
         "&lt;rows&gt;",
         ">n1<",
@@ -260,7 +262,7 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
 #[test]
 fn only_admins_see_join_tokens_and_clients() {
     let mut ctx = ctx(populated_cluster());
-    let html = |ctx: &ViewContext| parts(&View::Access.render(ctx).unwrap()).0;
+    let html = |ctx: &ViewContext| parts(&View::Access.render(ctx).unwrap()).into_string();
     let secrets = ["--token worker", "--token manager", "rack 7", "alice"];
     ctx.role = ClientRole::Admin;
     let seen = html(&ctx);

@@ -20,7 +20,7 @@ use crate::view::View;
 const HOSTILE: &str = "\"><script>";
 
 fn html(ctx: &ViewContext, view: &View) -> String {
-    parts(&view.render(ctx).unwrap()).0
+    parts(&view.render(ctx).unwrap()).into_string()
 }
 
 /// Asserts that the texts appear in this order.

@@ -1,7 +1,7 @@
 //! The access view: the root certificate, node certificates, join tokens, the provider for single
 //! sign-on, users and remote clients.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::certificate::expires_at;
 use swarmr_api_types::format::age;
 use swarmr_api_types::format::namespace::grants;
@@ -49,7 +49,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     RenderedView::new("Access", parts)
 }
 
-fn root(ctx: &ViewContext, cluster: &Cluster) -> Markup {
+fn root(ctx: &ViewContext, cluster: &Cluster) -> Html {
     let end = expires_at(&cluster.authority.root_pem);
     let all = ctx.state.nodes().len();
     let waiting = ctx.state.nodes_under_former_root().count();
@@ -87,7 +87,7 @@ fn certificates(ctx: &ViewContext) -> Part {
     Part::section("certificates", "Node certificates", Some(body))
 }
 
-fn certificate(ctx: &ViewContext, node: &Node) -> Markup {
+fn certificate(ctx: &ViewContext, node: &Node) -> Html {
     let certificate = node.description.certificate.as_ref();
     html! {
         tr {
@@ -102,7 +102,7 @@ fn certificate(ctx: &ViewContext, node: &Node) -> Markup {
     }
 }
 
-fn join(ctx: &ViewContext, cluster: &Cluster) -> Markup {
+fn join(ctx: &ViewContext, cluster: &Cluster) -> Html {
     let managers = ctx.state.manager_addrs();
     let address = managers.first().map_or("", |manager| manager.addr.as_str());
     let standard_tokens = [
@@ -135,7 +135,7 @@ fn join(ctx: &ViewContext, cluster: &Cluster) -> Markup {
     }
 }
 
-fn token_row(ctx: &ViewContext, token: &JoinToken) -> Markup {
+fn token_row(ctx: &ViewContext, token: &JoinToken) -> Html {
     let id = token.id.to_string();
     let label = match token.label.as_str() {
         "" => id.as_str(),
@@ -159,7 +159,7 @@ fn token_row(ctx: &ViewContext, token: &JoinToken) -> Markup {
 }
 
 /// Renders a role in the whole cluster, or the roles in namespaces.
-fn role(role: ClientRole, namespaces: &NamespaceRoles) -> Markup {
+fn role(role: ClientRole, namespaces: &NamespaceRoles) -> Html {
     html! { @if namespaces.is_cluster_wide() { (role) } @else { (grants(namespaces)) } }
 }
 
@@ -217,7 +217,7 @@ fn clients(ctx: &ViewContext) -> Part {
     Part::section("clients", "Remote clients", Some(body))
 }
 
-fn client_row(ctx: &ViewContext, client: &Client) -> Markup {
+fn client_row(ctx: &ViewContext, client: &Client) -> Html {
     html! {
         tr {
             th scope="row" { (client.name) }

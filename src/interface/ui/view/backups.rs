@@ -1,13 +1,13 @@
 //! The stored backups of any volume, by its name. They outlive the volume, and so its page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::volume;
 
 use crate::context::ViewContext;
 use crate::parts::{Part, RenderedView, path};
 use crate::stored_backups::{self, DESTINATION, PARAMETER, VOLUME};
 
-pub(super) fn button(ctx: &ViewContext) -> Markup {
+pub(super) fn button(ctx: &ViewContext) -> Html {
     html! {
         @if is_offered(ctx) {
             p.buttons { a.button href=(path(&["backups"])) { "Backups of removed volumes" } }

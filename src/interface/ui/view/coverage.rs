@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::coverage::{Coverage, DataKind};
 use swarmr_state::Service;
 
@@ -35,7 +35,7 @@ fn section(ctx: &ViewContext, heading: &str, is_shown: impl Fn(&Coverage) -> boo
     Part::section("coverage", heading, body)
 }
 
-fn table(ctx: &ViewContext, mut rows: Vec<&Coverage>) -> Markup {
+fn table(ctx: &ViewContext, mut rows: Vec<&Coverage>) -> Html {
     rows.sort_by_key(|it| !it.lacks_backup());
     html! {
         table {
@@ -46,7 +46,7 @@ fn table(ctx: &ViewContext, mut rows: Vec<&Coverage>) -> Markup {
     }
 }
 
-fn row(ctx: &ViewContext, coverage: &Coverage) -> Markup {
+fn row(ctx: &ViewContext, coverage: &Coverage) -> Html {
     let is_volume = matches!(coverage.kind, DataKind::Volume | DataKind::UnboundVolume);
     html! {
         tr {

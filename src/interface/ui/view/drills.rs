@@ -1,6 +1,6 @@
 //! The last drill, on the pages of a stack and of its volumes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::drill::{Drill, DrillResult};
 use swarmr_api_types::format::age::go_duration;
 
@@ -38,7 +38,7 @@ fn section(ctx: &ViewContext, stacks: &[&str], volume: Option<&str>) -> Part {
     Part::section("drill", "Last drill", (!stacks.is_empty()).then_some(body))
 }
 
-fn render(ctx: &ViewContext, drill: &Drill, volume: Option<&str>) -> Markup {
+fn render(ctx: &ViewContext, drill: &Drill, volume: Option<&str>) -> Html {
     let mut rows = vec![
         (
             "Stack",
@@ -73,7 +73,7 @@ fn render(ctx: &ViewContext, drill: &Drill, volume: Option<&str>) -> Markup {
     facts(&rows)
 }
 
-fn verdict(result: &DrillResult, volume: Option<&str>) -> Markup {
+fn verdict(result: &DrillResult, volume: Option<&str>) -> Html {
     let is_left_out = volume.is_some_and(|name| result.backups.iter().all(|it| it.volume != name));
     match &result.error {
         Some(error) => state(Tone::Bad, &format!("failed: {error}")),

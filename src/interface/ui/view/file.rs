@@ -1,6 +1,6 @@
 //! The view of one secret or config. A config's content is shown, a secret's never.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_spec::file::FileKind;
 use swarmr_spec::service::Labels;
 use swarmr_state::objects::meta::Meta;
@@ -77,7 +77,7 @@ fn summary(
 }
 
 /// Renders the services that have another version of a file, as after an update that was rolled back.
-fn other_versions(ctx: &ViewContext, kind: FileKind, name: &str, number: u64) -> Markup {
+fn other_versions(ctx: &ViewContext, kind: FileKind, name: &str, number: u64) -> Html {
     let users = ctx.state.services().filter_map(|service| {
         let used = mounted_version(&ctx.state, &service.spec, kind, name)?;
         (used != number).then(|| (service.name(), used))
@@ -89,7 +89,7 @@ fn other_versions(ctx: &ViewContext, kind: FileKind, name: &str, number: u64) ->
     list.unwrap_or_default()
 }
 
-fn content(bytes: &[u8]) -> Markup {
+fn content(bytes: &[u8]) -> Html {
     // Only a redacted config is empty.
     if bytes.is_empty() {
         return html! { p { "Viewers do not see the files of a project." } };

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::natural;
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::{ServiceSpec, Timestamp};
@@ -76,7 +76,7 @@ pub(super) fn version(
     kind: FileKind,
     name: &str,
     newest: u64,
-) -> Markup {
+) -> Html {
     let services = users.iter().filter_map(|it| cluster.service_named(it));
     let servers = services.filter(|it| it.job.is_none());
     let used = BTreeSet::from_iter(
@@ -134,7 +134,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn row(ctx: &ViewContext, users: &Users<'_>, file: &File<'_>) -> Markup {
+fn row(ctx: &ViewContext, users: &Users<'_>, file: &File<'_>) -> Html {
     let kind = file.kind.word();
     let users = users.users_of(file.kind, file.name);
     html! {

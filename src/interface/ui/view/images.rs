@@ -1,6 +1,6 @@
 //! The images of all nodes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, short_id};
 use swarmr_api_types::image::{Image, ImageList, NodeError};
@@ -61,11 +61,11 @@ fn list(ctx: &ViewContext, list: &ImageList) -> Part {
     Part::section("list", &count(images.len(), "image"), Some(body))
 }
 
-fn node_error(node: &NodeError) -> Markup {
+fn node_error(node: &NodeError) -> Html {
     html! { "Cannot list the images of node " (node.hostname) ": " (node.error) }
 }
 
-fn row(ctx: &ViewContext, image: &Image) -> Markup {
+fn row(ctx: &ViewContext, image: &Image) -> Html {
     let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
     // An untagged image is identified by its ID.
     let name = match image.name.as_str() {
@@ -90,7 +90,7 @@ fn row(ctx: &ViewContext, image: &Image) -> Markup {
     }
 }
 
-fn search(ctx: &ViewContext) -> Markup {
+fn search(ctx: &ViewContext) -> Html {
     html! {
         form.search role="search" aria-label="Images" action=(path(&["images"])) {
             label {

@@ -1,6 +1,6 @@
 //! Jobs and migrations: their table on a stack's page, and the runs on a job's page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{age, word};
 use swarmr_api_types::job::{self, JobRun, RunState};
 use swarmr_state::Service;
@@ -17,7 +17,7 @@ const RECENT_RUNS: usize = 3;
 /// Maximum number of tasks in the link to a run's logs.
 const LINKED_TASKS: usize = 50;
 
-pub(super) fn table(ctx: &ViewContext, jobs: &[&Service]) -> Markup {
+pub(super) fn table(ctx: &ViewContext, jobs: &[&Service]) -> Html {
     html! {
         table {
             (head(&["Job", "Schedule", "Last runs", "Actions"]))
@@ -26,7 +26,7 @@ pub(super) fn table(ctx: &ViewContext, jobs: &[&Service]) -> Markup {
     }
 }
 
-fn row(ctx: &ViewContext, service: &Service) -> Markup {
+fn row(ctx: &ViewContext, service: &Service) -> Html {
     let name = service.name();
     let runs = newest_runs(service);
     let failure = failed_release(ctx, service);
@@ -53,7 +53,7 @@ fn row(ctx: &ViewContext, service: &Service) -> Markup {
 
 /// Renders the release that a job has failed, if the job has not run since. The rollback leaves it
 /// skipped, which counts as completed.
-pub(super) fn failed_release(ctx: &ViewContext, service: &Service) -> Option<Markup> {
+pub(super) fn failed_release(ctx: &ViewContext, service: &Service) -> Option<Html> {
     let stack = service.spec.stack().filter(|_| service.is_skipped())?;
     let release = ctx.state.stack_history(stack)?.releases.last()?;
     let failure = release.failure.as_ref();
@@ -83,7 +83,7 @@ fn newest_runs(service: &Service) -> Vec<JobRun> {
         .collect()
 }
 
-fn schedule(ctx: &ViewContext, service: &Service) -> Markup {
+fn schedule(ctx: &ViewContext, service: &Service) -> Html {
     let Some(schedule) = service.spec.schedule() else {
         return html! { "when it changes" };
     };
@@ -98,7 +98,7 @@ fn schedule(ctx: &ViewContext, service: &Service) -> Markup {
     }
 }
 
-fn run_line(ctx: &ViewContext, service: &Service, run: &JobRun) -> Markup {
+fn run_line(ctx: &ViewContext, service: &Service, run: &JobRun) -> Html {
     let tone = match run.state {
         RunState::Running => Tone::Busy,
         RunState::Completed => Tone::Good,

@@ -1,7 +1,7 @@
 //! Charts of the current and past resource usage, and requests, of the cluster, a node, a service
 //! or a task.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::age;
 use swarmr_api_types::format::load::{HISTORY_METRICS, HistoryMetric};
 use swarmr_api_types::image::NodeError;
@@ -18,7 +18,7 @@ pub(super) fn part(ctx: &ViewContext) -> Part {
 }
 
 /// Renders a chart of each metric, and the nodes that did not report.
-pub(super) fn usage(ctx: &ViewContext, metrics: &[HistoryMetric]) -> Option<Markup> {
+pub(super) fn usage(ctx: &ViewContext, metrics: &[HistoryMetric]) -> Option<Html> {
     ctx.data.load.as_ref().map(|load| match &**load {
         Ok(report) => html! {
             (charts(ctx, report, "chart", metrics))
@@ -29,15 +29,15 @@ pub(super) fn usage(ctx: &ViewContext, metrics: &[HistoryMetric]) -> Option<Mark
 }
 
 /// Renders the charts of routed requests. Errors of the query are left to [`usage`].
-pub(super) fn requests(ctx: &ViewContext) -> Markup {
+pub(super) fn requests(ctx: &ViewContext) -> Html {
     match ctx.data.load.as_deref() {
         Some(Ok(report)) => charts(ctx, report, "requests", &traffic::METRICS),
-        _ => Markup::default(),
+        _ => Html::default(),
     }
 }
 
 /// `id` is the prefix of the charts' IDs.
-fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMetric]) -> Markup {
+fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMetric]) -> Html {
     let now = now(report);
     let empty_history = LoadHistory::default();
     let history = report.history.as_ref().unwrap_or(&empty_history);
@@ -91,7 +91,7 @@ fn length(history: &LoadHistory, steps: &[Usage]) -> Nanos {
 }
 
 /// Renders a note on how far back the data goes, if that is less than the requested time range.
-pub(super) fn history_note(ctx: &ViewContext, length: Nanos) -> Markup {
+pub(super) fn history_note(ctx: &ViewContext, length: Nanos) -> Html {
     let requested = Span::requested(&ctx.query).length();
     // Allow some slack, because the first step starts slightly before or after the requested time.
     let is_less = length.0 + MIN_CHART_RANGE.0 < requested.0;
@@ -100,7 +100,7 @@ pub(super) fn history_note(ctx: &ViewContext, length: Nanos) -> Markup {
     }
 }
 
-fn node_error(node: &NodeError) -> Markup {
+fn node_error(node: &NodeError) -> Html {
     html! { "Cannot get the resource usage of node " (node.hostname) ": " (node.error) }
 }
 
@@ -116,7 +116,7 @@ fn now(report: &LoadReport) -> Usage {
     }
 }
 
-fn spans(ctx: &ViewContext) -> Markup {
+fn spans(ctx: &ViewContext) -> Html {
     let requested = Span::requested(&ctx.query);
     html! {
         @for (span, word, label) in [(Span::Hour, "hour", "Last hour"), (Span::Day, "day", "Last 24 hours")] {

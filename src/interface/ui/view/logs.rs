@@ -1,6 +1,6 @@
 //! The logs of any number of tasks, merged in time order.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::uri::encode;
 
@@ -30,7 +30,7 @@ fn has_lines(ctx: &ViewContext, log_sources: &LogSources) -> bool {
     !log_sources.subjects.is_empty() || (!log_sources.names.is_empty() && !ctx.data.log.is_empty())
 }
 
-fn tools(ctx: &ViewContext, log_sources: &LogSources) -> Markup {
+fn tools(ctx: &ViewContext, log_sources: &LogSources) -> Html {
     let param = |name: &str| ctx.query.get(name).unwrap_or_default();
     let revision = match param("revision") {
         "" => String::new(),

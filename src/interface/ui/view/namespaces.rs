@@ -1,6 +1,6 @@
 //! The list of namespaces, and the view of one: its quota, its share of the cluster and its objects.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::namespace::{share, usage};
 use swarmr_api_types::namespace::{self, Namespace, QuotaUsage};
 use swarmr_api_types::route::object::ObjectKind::{self, NetworkPolicy, SelectorService};
@@ -41,7 +41,7 @@ pub(super) fn list(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn row(namespace: &Namespace) -> Markup {
+fn row(namespace: &Namespace) -> Html {
     html! {
         tr {
             th scope="row" {
@@ -57,12 +57,12 @@ fn row(namespace: &Namespace) -> Markup {
     }
 }
 
-fn waiting(namespace: &Namespace) -> Markup {
+fn waiting(namespace: &Namespace) -> Html {
     state(Tone::Busy, &format!("{} waiting", namespace.waiting_tasks))
 }
 
 /// Renders the use of a resource, marked if the quota is reached.
-fn amount(it: &QuotaUsage) -> Markup {
+fn amount(it: &QuotaUsage) -> Html {
     match it.limit {
         Some(limit) if it.used >= limit && it.used > 0 => state(Tone::Busy, &usage(it)),
         _ => html! { (usage(it)) },

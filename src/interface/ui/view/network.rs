@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::natural;
 use swarmr_state::Network;
 use swarmr_state::assignment::{NetworkEndpoint, NetworkService};
@@ -63,7 +63,7 @@ fn names(ctx: &ViewContext, network: &Network) -> Part {
     Part::section("names", &heading, (!services.is_empty()).then_some(body))
 }
 
-fn row(ctx: &ViewContext, service: &NetworkService) -> Markup {
+fn row(ctx: &ViewContext, service: &NetworkService) -> Html {
     let serving = service.endpoints.iter().filter(|it| it.serving);
     let addresses: Vec<Ipv4Addr> = serving.map(|it| it.address).collect();
     html! {
@@ -84,7 +84,7 @@ fn row(ctx: &ViewContext, service: &NetworkService) -> Markup {
     }
 }
 
-fn endpoint(ctx: &ViewContext, service: &NetworkService, endpoint: &NetworkEndpoint) -> Markup {
+fn endpoint(ctx: &ViewContext, service: &NetworkService, endpoint: &NetworkEndpoint) -> Html {
     let name = format!("{}.{}", service.name, endpoint.slot);
     html! {
         @match ctx.state.task(endpoint.task) {

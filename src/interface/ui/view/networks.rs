@@ -1,6 +1,6 @@
 //! The cluster's networks and their address usage.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::natural;
 use swarmr_state::{Cluster, Network};
 
@@ -32,7 +32,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 }
 
 /// Renders how many subnets of the address pools are in use.
-fn pools(cluster: &Cluster, networks: &[&Network]) -> Markup {
+fn pools(cluster: &Cluster, networks: &[&Network]) -> Html {
     let pools = &cluster.address_pools;
     let prefix = cluster.subnet_prefix;
     let subnets = pools.iter().map(|pool| {
@@ -49,7 +49,7 @@ fn pools(cluster: &Cluster, networks: &[&Network]) -> Markup {
     }
 }
 
-fn row(network: &Network) -> Markup {
+fn row(network: &Network) -> Html {
     html! {
         tr {
             th scope="row" { (network_link(network)) }
@@ -60,7 +60,7 @@ fn row(network: &Network) -> Markup {
     }
 }
 
-pub(super) fn in_use(network: &Network) -> Markup {
+pub(super) fn in_use(network: &Network) -> Html {
     let free = network.free();
     let all = network.usable();
     let tone = if network.is_nearly_full() {

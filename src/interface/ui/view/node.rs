@@ -1,6 +1,6 @@
 //! The view of one node: its status, drain progress and tasks.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::format::{natural, size};
 use swarmr_api_types::trust::Roots;
@@ -103,7 +103,7 @@ fn tasks(ctx: &ViewContext, node: &Node) -> Part {
     Part::section("tasks", &heading, (!tasks.is_empty()).then_some(body))
 }
 
-fn row(ctx: &ViewContext, name: &str, task: &Task) -> Markup {
+fn row(ctx: &ViewContext, name: &str, task: &Task) -> Html {
     html! {
         tr {
             th scope="row" { (task_link(task, name)) }

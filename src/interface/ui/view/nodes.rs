@@ -1,7 +1,7 @@
 //! The nodes and their tasks. Each node is a separately updated part of the view, so that the user
 //! can watch tasks move between nodes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{natural, size, word};
 use swarmr_api_types::node::{conditions, shown_state};
 use swarmr_spec::{Availability, Role};
@@ -63,7 +63,7 @@ fn card(ctx: &ViewContext, node: &Node) -> Part {
 }
 
 /// Renders a node's state, role and availability.
-pub(super) fn condition(ctx: &ViewContext, node: &Node) -> Markup {
+pub(super) fn condition(ctx: &ViewContext, node: &Node) -> Html {
     let shown = shown_state(node);
     let tone = match shown {
         _ if ctx.is_stale() => Tone::Idle,
@@ -89,7 +89,7 @@ pub(super) fn condition(ctx: &ViewContext, node: &Node) -> Markup {
 }
 
 /// Renders the resources that a node's tasks have reserved.
-pub(super) fn in_use(ctx: &ViewContext, node: &Node) -> Markup {
+pub(super) fn in_use(ctx: &ViewContext, node: &Node) -> Html {
     let usage = ctx.state.usage(node.id);
     let tasks = usize::try_from(usage.present).unwrap_or(usize::MAX);
     let cpus = |nanos: i64| nanos as f64 / 1e9;
@@ -106,7 +106,7 @@ pub(super) fn in_use(ctx: &ViewContext, node: &Node) -> Markup {
 }
 
 /// Renders tasks compactly. A task that is running normally shows only its name.
-fn chips(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
+fn chips(ctx: &ViewContext, tasks: &[&Task]) -> Html {
     let left = tasks.len().saturating_sub(TASKS);
     html! {
         ul.tasks {

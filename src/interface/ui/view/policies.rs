@@ -1,6 +1,6 @@
 //! The list of network policies, and the view of one with its rules.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::selector::{direction, selected};
 use swarmr_api_types::network_policy::{self, NetworkPolicy};
 use swarmr_api_types::route::object::ObjectKind;
@@ -43,7 +43,7 @@ pub(super) fn list(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn row(policy: &NetworkPolicy) -> Markup {
+fn row(policy: &NetworkPolicy) -> Html {
     let spec = &policy.spec;
     html! {
         tr {
@@ -91,7 +91,7 @@ pub(super) fn render(ctx: &ViewContext, stored: &swarmr_state::NetworkPolicy) ->
     RenderedView::new(format!("Network policy {}", spec.name), parts)
 }
 
-fn rules(rules: Option<&[PolicyRule]>) -> Markup {
+fn rules(rules: Option<&[PolicyRule]>) -> Html {
     html! {
         @match rules {
             None => p.next { "This policy does not restrict them." },

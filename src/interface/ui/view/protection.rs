@@ -1,6 +1,6 @@
 //! The backups and replicas of a volume, on its page and in the list of volumes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::age::go_duration;
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::protection::{VolumeBackups, VolumeReplica, VolumeReplication};
@@ -11,7 +11,7 @@ use crate::context::ViewContext;
 use crate::parts::{Part, Tone, ago, facts, head, node_link, state};
 
 /// Renders the age of the last backup. It is empty if the volume has no backup policy.
-pub(super) fn backup_cell(ctx: &ViewContext, volume: &Volume) -> Markup {
+pub(super) fn backup_cell(ctx: &ViewContext, volume: &Volume) -> Html {
     html! {
         @if let Some(backups) = &volume.backups {
             (age(ctx, last_backup(ctx, volume, backups)))
@@ -29,7 +29,7 @@ fn last_backup(ctx: &ViewContext, volume: &Volume, backups: &VolumeBackups) -> O
 }
 
 /// Renders the age of the newest replica. It is empty if the volume has no replication policy.
-pub(super) fn replica_cell(ctx: &ViewContext, volume: &Volume) -> Markup {
+pub(super) fn replica_cell(ctx: &ViewContext, volume: &Volume) -> Html {
     html! {
         @if let Some(replication) = &volume.replication {
             (age(ctx, replication.newest()))
@@ -38,7 +38,7 @@ pub(super) fn replica_cell(ctx: &ViewContext, volume: &Volume) -> Markup {
     }
 }
 
-pub(super) fn last_failover(ctx: &ViewContext, volume: &Volume) -> Markup {
+pub(super) fn last_failover(ctx: &ViewContext, volume: &Volume) -> Html {
     html! {
         @if let Some(failover) = &volume.last_failover {
             "from " (failover.from) " to " (failover.to) " " (ago(failover.at, ctx.now))
@@ -87,7 +87,7 @@ pub(super) fn replicas(ctx: &ViewContext, volume: &Volume) -> Part {
     Part::section("replicas", "Replicas", body)
 }
 
-fn row(ctx: &ViewContext, replica: &VolumeReplica) -> Markup {
+fn row(ctx: &ViewContext, replica: &VolumeReplica) -> Html {
     let node = ctx.state.node(replica.node_id);
     let has_snapshot = replica.snapshot_at.is_some();
     html! {
@@ -101,10 +101,10 @@ fn row(ctx: &ViewContext, replica: &VolumeReplica) -> Markup {
     }
 }
 
-fn age(ctx: &ViewContext, time: Option<Timestamp>) -> Markup {
+fn age(ctx: &ViewContext, time: Option<Timestamp>) -> Html {
     time.map_or_else(|| html! { "never" }, |time| ago(time, ctx.now))
 }
 
-fn error(text: &str) -> Markup {
+fn error(text: &str) -> Html {
     html! { @if !text.is_empty() { (state(Tone::Bad, text)) } }
 }

@@ -1,6 +1,6 @@
 //! The releases of a stack, and the view of one release with its services and files.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::release::{self, ReleaseStatus, ReleasedService, StackRelease};
 use swarmr_api_types::uri::encode;
 use swarmr_spec::redact::REDACTED;
@@ -62,7 +62,7 @@ pub(super) fn redeploy_path(stack: &str) -> String {
     format!("{}?stack={}", path(&["stacks", "deploy"]), encode(stack))
 }
 
-pub(super) fn status(status: ReleaseStatus) -> Markup {
+pub(super) fn status(status: ReleaseStatus) -> Html {
     let tone = match status {
         ReleaseStatus::Deploying => Tone::Busy,
         ReleaseStatus::Succeeded => Tone::Good,
@@ -72,7 +72,7 @@ pub(super) fn status(status: ReleaseStatus) -> Markup {
     state(tone, status.word())
 }
 
-pub(super) fn status_with_reason(release: &StackRelease) -> Markup {
+pub(super) fn status_with_reason(release: &StackRelease) -> Html {
     html! {
         (status(release.status))
         @if !release.message.is_empty() { p.next { (short_digests(&release.explanation())) } }
@@ -94,7 +94,7 @@ pub(super) fn current(history: &[StackRelease]) -> Option<&StackRelease> {
 }
 
 /// Renders nothing for the release that runs, or for one that has failed.
-pub(super) fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
+pub(super) fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Html {
     let history = ctx.state.stack_history(stack).into_iter();
     let mut later = history
         .flat_map(|it| &it.releases)
@@ -109,7 +109,7 @@ pub(super) fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRel
     }
 }
 
-fn row(ctx: &ViewContext, stack: &str, release: &StackRelease, is_serving: bool) -> Markup {
+fn row(ctx: &ViewContext, stack: &str, release: &StackRelease, is_serving: bool) -> Html {
     let number = release.release;
     html! {
         tr {
@@ -185,7 +185,7 @@ pub(super) fn render(
     ))
 }
 
-fn service_row(ctx: &ViewContext, service: &ReleasedService) -> Markup {
+fn service_row(ctx: &ViewContext, service: &ReleasedService) -> Html {
     let name = &service.name;
     html! {
         tr {
@@ -197,7 +197,7 @@ fn service_row(ctx: &ViewContext, service: &ReleasedService) -> Markup {
     }
 }
 
-fn files(source: &ReleaseSource) -> Markup {
+fn files(source: &ReleaseSource) -> Html {
     html! {
         @if source.files.is_empty() { p.next { "The files of this release were not kept." } }
         @for file in &source.files {

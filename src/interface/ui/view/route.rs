@@ -1,7 +1,7 @@
 //! The view of one host: its certificate, and each of its routes with problems, traffic and
 //! backends.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::age;
 use swarmr_api_types::http_route::{BackendInfo, CertificateInfo, RouteInfo, RouteTarget};
 use swarmr_spec::Timestamp;
@@ -38,7 +38,7 @@ pub(super) fn render(ctx: &ViewContext, host: &str) -> Result<RenderedView, NotF
     Ok(RenderedView::new(format!("Host {host}"), parts))
 }
 
-fn details(ctx: &ViewContext, route: &RouteInfo) -> Markup {
+fn details(ctx: &ViewContext, route: &RouteInfo) -> Html {
     let columns = [["Service", "Settings", "Backends"], traffic::COLUMNS].concat();
     let mut summary = vec![("URL", url(route))];
     summary.extend(traffic::facts(route.traffic.as_ref()));
@@ -70,7 +70,7 @@ fn settings(route: &HttpRoute) -> String {
     options.fold(first, |all, option| format!("{all}, {option}"))
 }
 
-fn row(ctx: &ViewContext, target: &RouteTarget) -> Markup {
+fn row(ctx: &ViewContext, target: &RouteTarget) -> Html {
     // Show weights only if they differ, as they do during a staged update.
     let mut pairs = target.backends.windows(2);
     let is_weighted = pairs.any(|pair| pair[0].weight != pair[1].weight);
@@ -95,7 +95,7 @@ fn row(ctx: &ViewContext, target: &RouteTarget) -> Markup {
     }
 }
 
-fn backend(backend: &BackendInfo, is_weighted: bool) -> Markup {
+fn backend(backend: &BackendInfo, is_weighted: bool) -> Html {
     html! {
         a href=(path(&["tasks", &backend.task_id.to_string()])) { (backend.name) }
         " on " (backend.node) ", " span.unbroken { (backend.address) }
@@ -103,9 +103,9 @@ fn backend(backend: &BackendInfo, is_weighted: bool) -> Markup {
     }
 }
 
-fn certificate(ctx: &ViewContext, certificate: &CertificateInfo) -> Markup {
+fn certificate(ctx: &ViewContext, certificate: &CertificateInfo) -> Html {
     let upcoming = |at: Option<Timestamp>| match at {
-        None => Markup::default(),
+        None => Html::default(),
         Some(at) if at <= ctx.now => html! { "due" },
         Some(at) => html! { "in " (age::in_words(at - ctx.now).to_lowercase()) },
     };

@@ -1,6 +1,6 @@
 //! Describes in words what a route does besides forwarding, such as redirects and rate limits.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_spec::routing::{
     BackendTls, ForwardAuth, HeaderChanges, HttpRoute, RateLimit, RouteRedirect,
 };
@@ -9,7 +9,7 @@ use swarmr_state::State;
 use crate::parts::{Tone, facts, links, service_link, state};
 
 /// Returns `None` if the route has no such option.
-pub(super) fn describe(cluster: &State, route: &HttpRoute) -> Option<Markup> {
+pub(super) fn describe(cluster: &State, route: &HttpRoute) -> Option<Html> {
     let options = [
         ("Redirect", route.redirect_to.as_ref().map(redirect)),
         ("Rate limit", route.rate_limit.as_ref().map(rate_limit)),
@@ -49,18 +49,18 @@ pub(super) fn describe(cluster: &State, route: &HttpRoute) -> Option<Markup> {
     (!options.is_empty()).then(|| facts(&options))
 }
 
-fn redirect(redirect: &RouteRedirect) -> Markup {
+fn redirect(redirect: &RouteRedirect) -> Html {
     html! {
         (redirect.status()) " to " code { (redirect.target) }
         @if redirect.drop_path { ", without" } @else { ", with" } " the path and query"
     }
 }
 
-fn rate_limit(limit: &RateLimit) -> Markup {
+fn rate_limit(limit: &RateLimit) -> Html {
     html! { (limit) " for each client address and node, in bursts of up to " (limit.burst()) }
 }
 
-fn forward_auth(cluster: &State, auth: &ForwardAuth) -> Markup {
+fn forward_auth(cluster: &State, auth: &ForwardAuth) -> Html {
     html! {
         "asks "
         @if cluster.find_service(&auth.service).is_ok() { (service_link(&auth.service)) }
@@ -70,7 +70,7 @@ fn forward_auth(cluster: &State, auth: &ForwardAuth) -> Markup {
     }
 }
 
-fn headers(changes: &HeaderChanges) -> Option<Markup> {
+fn headers(changes: &HeaderChanges) -> Option<Html> {
     (!changes.set.is_empty() || !changes.remove.is_empty()).then(|| {
         html! {
             @for (name, value) in &changes.set { div { "sets " code { (name) ": " (value) } } }
@@ -79,7 +79,7 @@ fn headers(changes: &HeaderChanges) -> Option<Markup> {
     })
 }
 
-fn backend_tls(route: &HttpRoute, tls: &BackendTls) -> Markup {
+fn backend_tls(route: &HttpRoute, tls: &BackendTls) -> Html {
     html! {
         @match &tls.ca {
             Some(secret) => {

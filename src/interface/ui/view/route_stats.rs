@@ -1,6 +1,6 @@
 //! The requests of a host's routes over time, with their worst paths, releases and logs.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::alert_kind::{ROUTE_ERRORS, ROUTE_SLOW};
 use swarmr_api_types::format::familiar_image;
 use swarmr_api_types::route_stats::{PATH_COLUMNS, PathRequests, RouteStats, path_cells};
@@ -59,16 +59,16 @@ pub(super) fn render(ctx: &ViewContext, host: &str) -> Result<RenderedView, NotF
     Ok(RenderedView::new(title, parts))
 }
 
-pub(super) fn link(host: &str, prefix: &str) -> Markup {
+pub(super) fn link(host: &str, prefix: &str) -> Html {
     html! {
         a href={ (path(&["routes", host, "traffic"])) "?path=" (encode(prefix)) } { "Show its requests, paths and logs" }
     }
 }
 
 /// Renders the link for an alert about a route: to the one that nodes report, or else to the service's first.
-pub(super) fn alert_link(ctx: &ViewContext, alert: &Alert) -> Markup {
+pub(super) fn alert_link(ctx: &ViewContext, alert: &Alert) -> Html {
     if alert.id != ROUTE_SLOW.id && alert.id != ROUTE_ERRORS.id {
-        return Markup::default();
+        return Html::default();
     }
     let mut reported = Vec::new();
     for node in ctx.state.nodes() {
@@ -91,10 +91,10 @@ pub(super) fn alert_link(ctx: &ViewContext, alert: &Alert) -> Markup {
     let own = routes.filter(|it| it.service_name == alert.about);
     let own = own.map(|it| (it.route.host(), it.route.pattern()));
     let found = own.min_by_key(|(host, prefix)| !reported.contains(&(host, prefix)));
-    found.map_or_else(Markup::default, |(host, prefix)| link(&host, &prefix))
+    found.map_or_else(Html::default, |(host, prefix)| link(&host, &prefix))
 }
 
-fn charts(ctx: &ViewContext, stats: &RouteStats) -> Markup {
+fn charts(ctx: &ViewContext, stats: &RouteStats) -> Html {
     let (shown, other, other_label) = if shows_hour(&ctx.query) {
         ("Last hour", "day", "Last 24 hours")
     } else {
@@ -133,7 +133,7 @@ fn charts(ctx: &ViewContext, stats: &RouteStats) -> Markup {
     }
 }
 
-fn paths(paths: &[PathRequests]) -> Option<Markup> {
+fn paths(paths: &[PathRequests]) -> Option<Html> {
     (!paths.is_empty()).then(|| {
         html! {
             table {
@@ -148,7 +148,7 @@ fn paths(paths: &[PathRequests]) -> Option<Markup> {
     })
 }
 
-fn releases(ctx: &ViewContext, stats: &RouteStats) -> Option<Markup> {
+fn releases(ctx: &ViewContext, stats: &RouteStats) -> Option<Html> {
     short_list(&stats.releases, |it| {
         html! {
             (ago(it.at, ctx.now)) ": " (service_link(&it.service)) " " (it.cause)
@@ -157,7 +157,7 @@ fn releases(ctx: &ViewContext, stats: &RouteStats) -> Option<Markup> {
     })
 }
 
-fn logs(ctx: &ViewContext, TrafficData { stats, log }: &TrafficData) -> Option<Markup> {
+fn logs(ctx: &ViewContext, TrafficData { stats, log }: &TrafficData) -> Option<Html> {
     let lines = log.iter().map(|it| line::of_log(it, &ctx.state));
     (!stats.services.is_empty()).then(|| {
         html! {

@@ -1,6 +1,6 @@
 //! The list of HTTP routes, and the table that a service's view shares with it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::http_route::{CertificateInfo, CertificateState, RouteInfo, RouteTarget};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_protocol::load::Traffic;
@@ -29,14 +29,14 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     RenderedView::new("Routes", vec![Part::section("list", &heading, Some(body))])
 }
 
-pub(super) fn traffic_error(ctx: &ViewContext) -> Markup {
+pub(super) fn traffic_error(ctx: &ViewContext) -> Html {
     html! {
         @if let Some(why) = &ctx.data.routes.traffic_error { p.next { "Cannot get the traffic: " (why) } }
     }
 }
 
 /// Renders routes. With `service`, the figures are that service's share.
-pub(super) fn table(routes: &[RouteInfo], service: Option<ServiceId>) -> Markup {
+pub(super) fn table(routes: &[RouteInfo], service: Option<ServiceId>) -> Html {
     let second = service.map_or("Services", |_| "Port");
     let columns = [["Route", second, "Certificate"], traffic::COLUMNS].concat();
     html! {
@@ -48,7 +48,7 @@ pub(super) fn is_selector(target: &RouteTarget) -> bool {
     target.service_id == route_id(&target.service_name)
 }
 
-pub(super) fn target_link(target: &RouteTarget) -> Markup {
+pub(super) fn target_link(target: &RouteTarget) -> Html {
     let kind = if is_selector(target) {
         ObjectKind::SelectorService.path()
     } else {
@@ -57,7 +57,7 @@ pub(super) fn target_link(target: &RouteTarget) -> Markup {
     links([target.service_name.as_str()], kind)
 }
 
-fn row(route: &RouteInfo, service: Option<ServiceId>) -> Markup {
+fn row(route: &RouteInfo, service: Option<ServiceId>) -> Html {
     let mut targets = route.targets.iter();
     let own = targets.find(|target| Some(target.service_id) == service);
     let traffic: Option<&Traffic> = own.map_or(route.traffic.as_ref(), |it| it.traffic.as_ref());
@@ -88,14 +88,14 @@ fn row(route: &RouteInfo, service: Option<ServiceId>) -> Markup {
 }
 
 /// Renders a route's URL, as a link unless the host is a wildcard.
-pub(super) fn url(route: &RouteInfo) -> Markup {
+pub(super) fn url(route: &RouteInfo) -> Html {
     html! {
         @if route.host.starts_with('*') { (route.url) }
         @else { a href=(route.url) rel="noreferrer" { (route.url) } }
     }
 }
 
-pub(super) fn certificate_state(certificate: Option<&CertificateInfo>) -> Markup {
+pub(super) fn certificate_state(certificate: Option<&CertificateInfo>) -> Html {
     let Some(certificate) = certificate else {
         return state(Tone::Idle, "no TLS");
     };

@@ -1,6 +1,6 @@
 //! The list of selector services, and the view of one with its members.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::selector::{address, members, ports};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::selector::{self, SelectorMember, SelectorService};
@@ -35,7 +35,7 @@ pub(super) fn list(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn row(service: &SelectorService) -> Markup {
+fn row(service: &SelectorService) -> Html {
     html! {
         tr {
             th scope="row" { (links([service.spec.name.as_str()], KIND.path())) }
@@ -47,7 +47,7 @@ fn row(service: &SelectorService) -> Markup {
     }
 }
 
-fn readiness(service: &SelectorService) -> Markup {
+fn readiness(service: &SelectorService) -> Html {
     let tone = match service.ready_members() {
         0 => Tone::Bad,
         ready if ready < service.members.len() => Tone::Busy,
@@ -121,7 +121,7 @@ fn member_list(ctx: &ViewContext, service: &SelectorService) -> Part {
     )
 }
 
-fn member(ctx: &ViewContext, member: &SelectorMember) -> Markup {
+fn member(ctx: &ViewContext, member: &SelectorMember) -> Html {
     html! {
         tr {
             th scope="row" { a href=(path(&["tasks", &member.task_id.to_string()])) { (member.name) } }

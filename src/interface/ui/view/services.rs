@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::format::service::{mode, replicas};
 use swarmr_api_types::format::{familiar_image, natural, ports};
@@ -99,7 +99,7 @@ fn matching(ctx: &ViewContext, order: Order) -> Vec<&Arc<Service>> {
     services
 }
 
-fn search(ctx: &ViewContext, order: Order) -> Markup {
+fn search(ctx: &ViewContext, order: Order) -> Html {
     let param = |name: &str| ctx.query.get(name).unwrap_or_default();
     let mut stacks: Vec<&str> = ctx.state.services().map(|it| stack_of(it)).collect();
     stacks.sort_unstable();
@@ -132,7 +132,7 @@ fn search(ctx: &ViewContext, order: Order) -> Markup {
     }
 }
 
-fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Markup {
+fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Html {
     // Only this order keeps a stack's services together.
     let by_stack = order == Order::Name;
     let begins_stack = |index: usize| {
@@ -162,7 +162,7 @@ fn table(ctx: &ViewContext, rows: &[&Arc<Service>], order: Order) -> Markup {
 }
 
 /// Renders the numbers of running and desired tasks.
-pub(super) fn tasks_state(ctx: &ViewContext, service: &Service) -> Markup {
+pub(super) fn tasks_state(ctx: &ViewContext, service: &Service) -> Html {
     if let Some(failure) = super::jobs::failed_release(ctx, service) {
         return failure;
     }
@@ -204,7 +204,7 @@ pub(super) fn has_failed(ctx: &ViewContext, service: &Service) -> bool {
 }
 
 /// Renders why one of the service's tasks waits, or has failed for good.
-pub(super) fn trouble(ctx: &ViewContext, service: &Service) -> Markup {
+pub(super) fn trouble(ctx: &ViewContext, service: &Service) -> Html {
     let waiting = ctx
         .state
         .tasks_of(service.id)
@@ -218,14 +218,14 @@ pub(super) fn trouble(ctx: &ViewContext, service: &Service) -> Markup {
     }
 }
 
-pub(super) fn published_ports(service: &Service) -> Markup {
+pub(super) fn published_ports(service: &Service) -> Html {
     let published = ports::published(&service.endpoint.ports, PublishMode::Ingress, |port| {
         service.spec.host_ips(port)
     });
     unbroken(&published)
 }
 
-fn row(ctx: &ViewContext, service: &Service) -> Markup {
+fn row(ctx: &ViewContext, service: &Service) -> Html {
     let spec = &service.spec;
     html! {
         tr {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{familiar_image, natural};
 use swarmr_api_types::release::{self, ReleaseStatus, StackRelease};
 use swarmr_api_types::service::status;
@@ -86,7 +86,7 @@ fn is_job(ctx: &ViewContext, service: &Service) -> bool {
 }
 
 /// Renders how many of a stack's tasks run. Jobs count only if they have failed.
-pub(super) fn health(ctx: &ViewContext, members: &[&Service]) -> Markup {
+pub(super) fn health(ctx: &ViewContext, members: &[&Service]) -> Html {
     let mut running = 0;
     let mut expected = 0;
     let mut tones = Vec::new();
@@ -110,12 +110,7 @@ pub(super) fn health(ctx: &ViewContext, members: &[&Service]) -> Markup {
     }
 }
 
-fn summary(
-    ctx: &ViewContext,
-    stack: &str,
-    members: &[&Service],
-    history: &[StackRelease],
-) -> Markup {
+fn summary(ctx: &ViewContext, stack: &str, members: &[&Service], history: &[StackRelease]) -> Html {
     let link =
         |it: &StackRelease| release_link(stack, it.release, &format!("Release {}", it.release));
     let current = releases::current(history);
@@ -182,7 +177,7 @@ fn failure(ctx: &ViewContext, stack: &str, history: &[StackRelease]) -> Part {
     )
 }
 
-fn urls(ctx: &ViewContext) -> Option<Markup> {
+fn urls(ctx: &ViewContext) -> Option<Html> {
     short_list(&ctx.data.routes.routes, |route| {
         html! {
             strong { (routes::url(route)) } " to "
@@ -195,7 +190,7 @@ fn urls(ctx: &ViewContext) -> Option<Markup> {
     })
 }
 
-fn service_table(ctx: &ViewContext, services: &[&Service]) -> Markup {
+fn service_table(ctx: &ViewContext, services: &[&Service]) -> Html {
     html! {
         table {
             (head(&["Service", "Tasks", "Image", "Ports", "Actions"]))
@@ -214,7 +209,7 @@ fn service_table(ctx: &ViewContext, services: &[&Service]) -> Markup {
     }
 }
 
-fn secrets(ctx: &ViewContext, members: &[&Service]) -> Option<Markup> {
+fn secrets(ctx: &ViewContext, members: &[&Service]) -> Option<Html> {
     let files = members.iter().flat_map(|service| files_of(&service.spec));
     let names: BTreeSet<String> = files
         .filter(|(kind, _)| *kind == FileKind::Secret)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::natural;
 use swarmr_state::Service;
 
@@ -47,7 +47,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Markup {
+fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Html {
     let newest = ctx
         .state
         .stack_history(name)

@@ -1,7 +1,7 @@
 //! The view of one task: its progress, any error or reason for waiting, its container and its
 //! latest log lines.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{short_id, size};
 use swarmr_spec::Timestamp;
 use swarmr_state::objects::task::{ContainerStatus, DesiredState, TaskState};
@@ -37,7 +37,7 @@ pub(super) fn render(ctx: &ViewContext, task: &Task) -> RenderedView {
 
 /// Renders the task's known history, oldest first.
 fn course(ctx: &ViewContext, task: &Task) -> Part {
-    let step = |at: Timestamp, what: Markup| html! { li { (what) " " (ago(at, ctx.now)) } };
+    let step = |at: Timestamp, what: Html| html! { li { (what) " " (ago(at, ctx.now)) } };
     let runs = task.desired == DesiredState::Running && task.status.state == TaskState::Running;
     let body = html! {
         ol.course {

@@ -1,6 +1,6 @@
 //! The containers of a task that has several, has probes or restarts in place.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::{bytes, number};
 use swarmr_api_types::format::task::{container_state, last_exit};
 use swarmr_api_types::format::{familiar_image, word};
@@ -25,7 +25,7 @@ pub(super) fn part(ctx: &ViewContext, task: &Task) -> Option<Part> {
     Some(Part::section("containers", "Containers", Some(body)))
 }
 
-fn row(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Markup {
+fn row(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Html {
     let service = ctx.state.service(task.service);
     let spec = service.and_then(|service| service.spec_at(task.spec_version));
     let spec = spec.and_then(|spec| {
@@ -73,7 +73,7 @@ fn usage<'a>(ctx: &'a ViewContext, task: &Task, name: &str) -> Option<&'a Contai
     task.usage.containers.iter().find(|it| it.name == name)
 }
 
-fn actions(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Markup {
+fn actions(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Html {
     let id = task.id.to_string();
     let name = encode(&container.name);
     let logs = format!("{}?of={id}&container={name}", path(&["logs"]));

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::capitalised;
 use swarmr_api_types::operation::Operation;
 use swarmr_api_types::release::StackRelease;
@@ -21,9 +21,9 @@ const ENDED_ALERTS: usize = 20;
 
 struct Entry {
     at: Timestamp,
-    what: Markup,
-    status: Markup,
-    action: Markup,
+    what: Html,
+    status: Html,
+    action: Html,
 }
 
 pub(super) fn render(
@@ -127,7 +127,7 @@ fn operation(stack: &str, operation: &Operation) -> Entry {
             p.detail { (operation.volume_names()) @if !operation.author.is_empty() { " by " (operation.author) } }
         },
         status: html! { (state(tone, &operation.status())) @if !reason.is_empty() { p.next { (reason) } } },
-        action: Markup::default(),
+        action: Html::default(),
     }
 }
 
@@ -137,11 +137,11 @@ fn alerts(ctx: &ViewContext, stack: &str, members: &[&Service]) -> Vec<Entry> {
     let mut names = BTreeSet::from_iter(members.iter().map(|it| it.name()));
     names.extend(volumes.keys().map(String::as_str));
     names.insert(stack);
-    let entry = |at: Timestamp, kind: &str, status: Markup, what: &str| Entry {
+    let entry = |at: Timestamp, kind: &str, status: Html, what: &str| Entry {
         at,
         what: html! { "Alert" p.detail { (kind) } },
         status: html! { (status) p.next { (what) } },
-        action: Markup::default(),
+        action: Html::default(),
     };
     let data = &ctx.data.history;
     let firing = data

@@ -1,6 +1,6 @@
 //! Formats the request rate, error rate and latency of routes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::{HistoryMetric, latency, number, unknown};
 use swarmr_protocol::load::Traffic;
 
@@ -39,7 +39,7 @@ fn errors(traffic: Option<&Traffic>) -> String {
     rate.map_or_else(unknown, |rate| format!("{}%", number(Some(rate * 100.0))))
 }
 
-pub(super) fn cells(traffic: Option<&Traffic>) -> Markup {
+pub(super) fn cells(traffic: Option<&Traffic>) -> Html {
     html! {
         td { (number(traffic.map(|it| it.requests_per_s))) }
         td { (errors(traffic)) }
@@ -48,7 +48,7 @@ pub(super) fn cells(traffic: Option<&Traffic>) -> Markup {
 }
 
 /// Returns the figures that [`cells`] has no room for.
-pub(super) fn facts(traffic: Option<&Traffic>) -> Vec<(&'static str, Markup)> {
+pub(super) fn facts(traffic: Option<&Traffic>) -> Vec<(&'static str, Html)> {
     let Some(traffic) = traffic else {
         return Vec::new();
     };

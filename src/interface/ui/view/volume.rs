@@ -1,6 +1,6 @@
 //! The view of one volume: its binding, a move in progress, its copies, replicas and backups.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::word;
 use swarmr_api_types::volume::{self, MovePhase, MoveProgress, Volume, VolumeCopy};
@@ -10,7 +10,7 @@ use super::{drills, protection};
 use crate::change::{VolumeChange, buttons};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, facts, head, links, paginate, short_list, state,
+    Part, RenderedView, Tone, ago, facts, head, is_empty, links, paginate, short_list, state,
 };
 use crate::stored_backups;
 
@@ -55,12 +55,12 @@ fn summary(ctx: &ViewContext, volume: &Volume) -> Part {
             ("Last move", last_move),
             ("Last failover", protection::last_failover(ctx, volume)),
         ]))
-        @if !actions.0.is_empty() { p.buttons { (actions) } }
+        @if !is_empty(&actions) { p.buttons { (actions) } }
     };
     Part::section("summary", "Summary", Some(body))
 }
 
-fn progress(ctx: &ViewContext, moving: &MoveProgress) -> Markup {
+fn progress(ctx: &ViewContext, moving: &MoveProgress) -> Html {
     let phase = match moving.phase {
         MovePhase::Copying => "copying while the tasks run",
         MovePhase::Stopping => "waiting for the tasks to stop",
@@ -94,7 +94,7 @@ fn copies(ctx: &ViewContext, volume: &Volume) -> Part {
     Part::section("copies", "Copies", (!shown.is_empty()).then_some(body))
 }
 
-fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
+fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Html {
     html! {
         tr {
             th scope="row" { (node_of(ctx, copy)) }

@@ -1,6 +1,6 @@
 //! The named volumes of all nodes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::volume::{self, CopyStatus, Volume, VolumeCopy};
@@ -39,7 +39,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
+fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Html {
     let moving = volume
         .moving
         .as_ref()
@@ -68,7 +68,7 @@ fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
 }
 
 /// Renders a copy's node, as a link if it is still in the cluster.
-pub(super) fn node_of(ctx: &ViewContext, copy: &VolumeCopy) -> Markup {
+pub(super) fn node_of(ctx: &ViewContext, copy: &VolumeCopy) -> Html {
     let node = ctx.state.node(copy.node_id);
     node.map_or_else(|| html! { (copy.node) }, |node| node_link(node))
 }

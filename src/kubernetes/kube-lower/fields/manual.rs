@@ -35,7 +35,7 @@ fn rows(known: &Type) -> Vec<String> {
     let name = known.name;
     let acted_on = code(known.acted_on.split_whitespace(), ", ");
     let plain = format!("| {name} | {acted_on} | | Acted on | |\n");
-    let plain = Some(plain).filter(|_| !acted_on.is_empty());
+    let plain = (!acted_on.is_empty()).then_some(plain);
     let rules = known.rules.iter().map(|rule| row(name, rule));
     plain.into_iter().chain(rules).collect()
 }

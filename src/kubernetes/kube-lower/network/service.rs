@@ -353,7 +353,7 @@ fn balancer(service: &Value, main: &SelectorServiceSpec) -> Option<SelectorServi
         let mut others = main.ports.iter();
         let is_node_port =
             others.any(|it| (it.protocol, it.published) == (port.protocol, Some(port.port)));
-        port.published = Some(port.port).filter(|_| !is_node_port);
+        port.published = (!is_node_port).then_some(port.port);
     }
     Some(balancer)
 }

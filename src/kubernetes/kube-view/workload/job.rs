@@ -165,7 +165,7 @@ pub(super) fn status(state: &State, job: k8s::Job<'_>, run: Option<(&Service, &R
         let [interim, terminal] = final_conditions(end);
         conditions.push(interim);
         // A client that sees the terminal condition may rely on the pods having stopped.
-        conditions.extend(Some(terminal).filter(|_| !is_stopping));
+        conditions.extend((!is_stopping).then_some(terminal));
     }
     let started_at = run
         .filter(|_| !is_suspended)

@@ -192,7 +192,7 @@ fn add_replicas(
         "deployment.kubernetes.io/max-replicas",
         max_replicas.to_string(),
     );
-    let failure = replica_failure(state, Some(service).filter(|_| is_current));
+    let failure = replica_failure(state, is_current.then_some(service));
     let status = json!({
         "observedGeneration": 1,
         "replicas": counts.replicas,

@@ -151,7 +151,7 @@ impl Engine {
             let client =
                 bollard::Docker::connect_with_unix(&self.socket(), 5, bollard::API_DEFAULT_VERSION)
                     .ok()?;
-            client.ping().await.ok()
+            client.negotiate_version().await.ok()?.ping().await.ok()
         })
         .await;
     }

@@ -127,7 +127,16 @@ mod real {
             .tag_image(engine::TOOLS, Some(options.build()))
             .await
             .unwrap();
-        let image_id = async || client.inspect_image(SANDBOX_IMAGE).await.unwrap().id;
+        let image_id = async || {
+            client
+                .inspect_image(
+                    SANDBOX_IMAGE,
+                    None::<bollard::query_parameters::InspectImageOptions>,
+                )
+                .await
+                .unwrap()
+                .id
+        };
         let impostor = image_id().await;
 
         docker.ensure_sandbox_image().await.unwrap();

@@ -468,7 +468,7 @@ impl Volumes {
         // Tasks that wait for the volume would start as soon as it exists, so it is created last.
         // Until then the files are in a temporary volume, whose name of 64 hex digits marks it as
         // anonymous.
-        let scratch = format!("{:x}", Sha256::digest(format!("swarmr restore {name}")));
+        let scratch = hex::encode(Sha256::digest(format!("swarmr restore {name}")));
         let created = self
             .runtime
             .create_volume(&EngineVolume::local(&scratch))

@@ -1,5 +1,4 @@
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -143,7 +142,7 @@ async fn health(service: &str) -> Result<(), String> {
         if code != 0 {
             *response.headers_mut() = status;
         }
-        Ok::<_, Infallible>(response)
+        Ok::<_, !>(response)
     };
     let (client, server) = tokio::io::duplex(1 << 16);
     let builder = http2::Builder::new(TokioExecutor::new());

@@ -346,7 +346,7 @@ pub(crate) fn moved(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successo
         },
         in_rollout: task.in_rollout && task.running_since.is_none(),
         in_move: task.in_move && task.running_since.is_none(),
-        taken_at: Some(flight::taken_at(task)).filter(|_| task.in_rollout || task.in_move),
+        taken_at: (task.in_rollout || task.in_move).then_some(flight::taken_at(task)),
         restarts,
     }
 }

@@ -361,7 +361,7 @@ impl State {
                 && task.status.state <= TaskState::Running
                 && !task.is_serving()
                 && self.is_on_live_node(task);
-            let named = Some(task).filter(|_| has_new_names);
+            let named = has_new_names.then_some(task);
             let hostname = named.and_then(|task| self.hostname_of(task, node));
             Some(NetworkEndpoint {
                 task: task.id,

@@ -81,7 +81,7 @@ impl RouteIndex {
     pub(crate) fn sharing_host(&self, host: &str) -> BTreeSet<ServiceId> {
         let (parent, label) = split(host);
         let is_wildcard = label == WILDCARD && host != ANY_HOST;
-        let exact = self.services_at(parent, Some(label).filter(|_| !is_wildcard));
+        let exact = self.services_at(parent, (!is_wildcard).then_some(label));
         let wildcard = self.services_at(parent, Some(WILDCARD));
         exact
             .chain(wildcard.filter(|_| !parent.is_empty()))

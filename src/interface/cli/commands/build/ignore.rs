@@ -245,7 +245,7 @@ fn tokens(pattern: &str) -> Result<Vec<Token>, SyntaxError> {
                 tokens.push(chars.peek().map_or(Token::Anything, |_| Token::Directories));
             }
             '?' => tokens.push(Token::Class {
-                ranges: vec!['/'..='/'],
+                ranges: vec![RangeInclusive::new('/', '/')],
                 is_negated: true,
             }),
             '[' => tokens.push(class(&mut chars).ok_or(SyntaxError::Class)?),

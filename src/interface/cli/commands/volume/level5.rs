@@ -202,4 +202,3 @@ async fn wait_for_promotion(
     );
     Err(Failure::error(message).next("\"swarmr volume ls\" and \"swarmr status\" show its state."))
 }
-

@@ -1,6 +1,5 @@
 //! A plain HTTP listener that serves only `/metrics`, at a configured address.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -88,7 +87,7 @@ async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream, slot: &Slot)
             .serve(request, ApiError::into_response, |request| {
                 respond(api, cache, request)
             });
-        async move { Ok::<_, Infallible>(respond.await) }
+        async move { Ok::<_, !>(respond.await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

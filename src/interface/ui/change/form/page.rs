@@ -1,7 +1,7 @@
 //! Renders the service form, and the preview beside it.
 
 use hyper::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{familiar_image, natural};
 use swarmr_http_server::{Body, Refusal};
 
@@ -42,7 +42,7 @@ pub(super) fn render(ui_user: &UiUser, draft: &Draft<'_>, outcome: &Outcome) -> 
     Layout::of(ui_user, &title(draft)).answer(outcome.status(), body)
 }
 
-pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Markup {
+pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Html) -> Html {
     // By ID, so that the form cannot change another service that is given the same name later.
     let (action, back) = match draft.service {
         Some(service) => (
@@ -85,7 +85,7 @@ fn hides_credentials(draft: &Draft<'_>, field: Field) -> bool {
         && text.lines().any(|line| credentials::find(line).is_some())
 }
 
-fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
+fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Html {
     let name = field.name();
     let text = draft.text(field);
     let error = outcome.errors.get(&field);
@@ -122,7 +122,7 @@ fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
 }
 
 /// Renders what belongs to a field but is not in its text.
-fn field_extras(draft: &Draft<'_>, field: Field) -> Markup {
+fn field_extras(draft: &Draft<'_>, field: Field) -> Html {
     let image = &draft.base.task_template.container_spec.image;
     let names = attachable(draft, field);
     html! {
@@ -167,7 +167,7 @@ fn attachable<'a>(draft: &Draft<'a>, field: Field) -> Vec<&'a str> {
     names
 }
 
-fn preview(draft: &Draft<'_>, outcome: &Outcome) -> Markup {
+fn preview(draft: &Draft<'_>, outcome: &Outcome) -> Html {
     let conflicts: Vec<&str> = draft.conflicts.iter().map(|it| it.label()).collect();
     html! {
         @if !conflicts.is_empty() {
@@ -206,7 +206,7 @@ fn preview(draft: &Draft<'_>, outcome: &Outcome) -> Markup {
     }
 }
 
-fn changes(differences: &[Difference]) -> Markup {
+fn changes(differences: &[Difference]) -> Html {
     html! {
         dl.difference {
             @for difference in differences {

@@ -1,6 +1,6 @@
 //! Tests of the conversion between the form and specs.
 
-use maud::Markup;
+use maud::Html;
 use serde_json::json;
 
 use super::*;
@@ -90,7 +90,7 @@ fn input_stays_text_in_fields_errors_and_differences() {
         differences: Some(difference::between(&draft, &ServiceSpec::default())),
         ..Outcome::default()
     };
-    let page = page::form(&draft, &outcome, &Markup::default()).0;
+    let page = page::form(&draft, &outcome, &Html::default()).into_string();
     assert!(!page.contains("<script>"), "{page}");
     let escaped = "A=&lt;/textarea&gt;&quot;&gt;&lt;script&gt;";
     assert!(page.contains(&format!("<ins>+ {escaped}</ins>")), "{page}");

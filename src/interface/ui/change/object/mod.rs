@@ -9,7 +9,7 @@ mod fields;
 use std::collections::BTreeMap;
 
 use hyper::{Method, Response, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_client::api;
 use swarmr_http_server::{Body, Query, Refusal};
@@ -31,7 +31,7 @@ fn required_role(kind: ObjectKind) -> ClientRole {
     api::objects::create(kind.path()).required_role()
 }
 
-pub(crate) fn create_button(ctx: &ViewContext, kind: ObjectKind) -> Markup {
+pub(crate) fn create_button(ctx: &ViewContext, kind: ObjectKind) -> Html {
     html! {
         @if ctx.role >= required_role(kind) {
             p.buttons { a.button.main href=(path(&["new", kind.path()])) { "Create " (kind.noun()) } }
@@ -39,7 +39,7 @@ pub(crate) fn create_button(ctx: &ViewContext, kind: ObjectKind) -> Markup {
     }
 }
 
-pub(crate) fn edit_button(role: ClientRole, kind: ObjectKind, name: &str) -> Markup {
+pub(crate) fn edit_button(role: ClientRole, kind: ObjectKind, name: &str) -> Html {
     html! { @if role >= required_role(kind) { a.button href=(path(&[kind.path(), name, "edit"])) { "Edit" } } }
 }
 
@@ -217,7 +217,7 @@ impl<S: Editable> Draft<'_, S> {
         }
     }
 
-    fn render(&self, ui_user: &UiUser) -> Markup {
+    fn render(&self, ui_user: &UiUser) -> Html {
         let back = match self.name {
             Some(name) => path(&[S::KIND.path(), name]),
             None => path(&[S::KIND.path()]),
@@ -243,7 +243,7 @@ impl<S: Editable> Draft<'_, S> {
         }
     }
 
-    fn input(&self, field: &Field<S>) -> Markup {
+    fn input(&self, field: &Field<S>) -> Html {
         let name = field.name;
         let error = self.errors.get(field.name);
         let text = self.edited.get(name).cloned();

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::format::familiar_image;
 use swarmr_state::Service;
@@ -32,7 +32,7 @@ pub(super) fn part(ctx: &ViewContext) -> Part {
     Part::section("deployments", "Recent deployments", body)
 }
 
-fn row(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
+fn row(ctx: &ViewContext, service: &Service, revision: &Revision) -> Html {
     let changes = wire::revision::one(service, revision.number).map(|it| it.changes);
     let changes = changes.unwrap_or_default();
     let is_current = revision.number == service.revision();

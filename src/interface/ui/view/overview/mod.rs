@@ -7,7 +7,7 @@ mod usage;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::format::capitalised;
 use swarmr_api_types::route::object::ObjectKind;
@@ -19,8 +19,8 @@ use swarmr_state::{Alert, Service};
 use super::failure_points::failure_points;
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, count, facts, links, message, node_link, path, service_link,
-    short_list, state, volume_link,
+    Part, RenderedView, Tone, ago, count, facts, is_empty, links, message, node_link, path,
+    service_link, short_list, state, volume_link,
 };
 
 /// IDs of the alerts about tasks that are not running.
@@ -184,18 +184,18 @@ fn tasks(ctx: &ViewContext, waiting: &[&Alert]) -> Part {
     Part::section("waiting", "Pending tasks", tasks)
 }
 
-fn reasons_link() -> Markup {
+fn reasons_link() -> Html {
     html! { a href=(path(&["waiting"])) { "Show the reasons for each node" } }
 }
 
 /// Renders an alert, with the affected object's name as a link if it has a page.
-fn alert_line(ctx: &ViewContext, tone: Tone, alert: &Alert) -> Markup {
+fn alert_line(ctx: &ViewContext, tone: Tone, alert: &Alert) -> Html {
     let link = subject(ctx, alert);
     let around = alert.what.split_once(&format!(" {} ", alert.about));
     html! {
         span.state.(tone.class()) {
             @match around {
-                Some((before, after)) if !link.0.is_empty() => { (message(&before)) " " (link) " " (message(&after)) }
+                Some((before, after)) if !is_empty(&link) => { (message(&before)) " " (link) " " (message(&after)) }
                 _ => { (message(&alert.what)) " " (link) }
             }
         }
@@ -203,7 +203,7 @@ fn alert_line(ctx: &ViewContext, tone: Tone, alert: &Alert) -> Markup {
 }
 
 /// Renders a link to the affected object, if it has a page.
-fn subject(ctx: &ViewContext, alert: &Alert) -> Markup {
+fn subject(ctx: &ViewContext, alert: &Alert) -> Html {
     // Match by exact name, because a node's name may be a prefix of a service's ID.
     if let Some(service) = ctx.state.find_service_named(&alert.about) {
         return service_link(service.name());
@@ -212,7 +212,7 @@ fn subject(ctx: &ViewContext, alert: &Alert) -> Markup {
         return links([alert.about.as_str()], ObjectKind::SelectorService.path());
     }
     let node = ctx.state.find_node(&alert.about);
-    node.map_or_else(|_| Markup::default(), |node| node_link(node))
+    node.map_or_else(|_| Html::default(), |node| node_link(node))
 }
 
 fn updates(ctx: &ViewContext) -> Part {
@@ -231,10 +231,10 @@ fn updates(ctx: &ViewContext) -> Part {
 }
 
 /// Renders a rollout's progress, or nothing if none is in progress.
-pub(super) fn progress(ctx: &ViewContext, service: &Service) -> Markup {
+pub(super) fn progress(ctx: &ViewContext, service: &Service) -> Html {
     let rollout = service.rollout.as_ref().filter(|it| it.is_unfinished());
     let Some(rollout) = rollout else {
-        return Markup::default();
+        return Html::default();
     };
     let done = wire::service::arrived(service, rollout, &ctx.state);
     let desired = wire::service::status(service, &ctx.state).desired_tasks;
@@ -276,7 +276,7 @@ fn single_points_of_failure(ctx: &ViewContext) -> Part {
     Part::section("weak", "Single points of failure", body)
 }
 
-fn service_links(services: &[&Service]) -> Markup {
+fn service_links(services: &[&Service]) -> Html {
     let left = services.len().saturating_sub(MAX_LISTED);
     html! {
         @for (index, service) in services.iter().take(MAX_LISTED).enumerate() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::load::{HISTORY_METRICS, bytes, number, unknown};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::load::{LoadReport, NodeLoad};
@@ -40,7 +40,7 @@ pub(super) fn nodes(ctx: &ViewContext) -> Part {
     Part::section("usage", "Resource usage", Some(body))
 }
 
-fn row(node: &Node, load: Option<&NodeLoad>) -> Markup {
+fn row(node: &Node, load: Option<&NodeLoad>) -> Html {
     let cpu = load.and_then(|load| {
         let used = load.usage.cores?;
         let total = load.cores_total?;
@@ -72,7 +72,7 @@ fn row(node: &Node, load: Option<&NodeLoad>) -> Markup {
 }
 
 /// Renders the used fraction as a bar and a percentage, followed by the amounts.
-fn gauge(measurement: Option<(f64, String)>) -> Markup {
+fn gauge(measurement: Option<(f64, String)>) -> Html {
     let Some((fraction, text)) = measurement.filter(|(fraction, _)| fraction.is_finite()) else {
         return html! { (unknown()) };
     };

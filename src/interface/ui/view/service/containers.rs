@@ -1,6 +1,6 @@
 //! The part of a service's view that shows its containers, with their probes and hooks.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{familiar_image, size, word};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::init::InitContainer;
@@ -30,7 +30,7 @@ pub(super) fn part(spec: &ServiceSpec) -> Option<Part> {
 }
 
 /// Shows only the settings that it does not inherit from the main container.
-fn init_container(init: &InitContainer) -> Markup {
+fn init_container(init: &InitContainer) -> Html {
     let command = [&init.command[..], &init.args[..]].concat().join(" ");
     html! {
         h3 { (init.name) " (init)" }
@@ -43,7 +43,7 @@ fn init_container(init: &InitContainer) -> Markup {
     }
 }
 
-fn container(container: ContainerRef<'_>) -> Markup {
+fn container(container: ContainerRef<'_>) -> Html {
     let spec = container.spec;
     let options = container.options;
     let variables = options.env_from.iter();
@@ -83,7 +83,7 @@ fn container(container: ContainerRef<'_>) -> Markup {
     }
 }
 
-fn actions(actions: &[impl ToString]) -> Markup {
+fn actions(actions: &[impl ToString]) -> Html {
     let texts: Vec<String> = actions.iter().map(ToString::to_string).collect();
     credentials::command(&texts.join(", "))
 }
@@ -107,7 +107,7 @@ fn source(from: &ValueRef) -> String {
     format!("{key}{} {}{optional}", from.kind.word(), from.name)
 }
 
-fn task_volume(volume: &TaskVolume) -> Markup {
+fn task_volume(volume: &TaskVolume) -> Html {
     let files = volume.files.iter();
     let files = files.map(|it| format!("{} from {}", it.path, source(&it.from)));
     let limit = volume.size_bytes.and_then(|it| i64::try_from(it).ok());

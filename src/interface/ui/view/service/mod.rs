@@ -6,7 +6,7 @@ mod settings;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types as wire;
 use swarmr_api_types::format::planning::format_explanation;
 use swarmr_api_types::format::service::mode;
@@ -28,9 +28,9 @@ use super::{jobs, load, routes, scaling};
 use crate::change::{Removal, ServiceChange, button, buttons, edit_button};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, facts, links, logs_path, message, namespace_link, network_link,
-    node_link, paginate, path, short_digests, short_list, stack_path, state, task_link,
-    task_remarks, task_state, unbroken,
+    Part, RenderedView, Tone, ago, facts, is_empty, links, logs_path, message, namespace_link,
+    network_link, node_link, paginate, path, short_digests, short_list, stack_path, state,
+    task_link, task_remarks, task_state, unbroken,
 };
 
 /// Slots per page.
@@ -151,7 +151,7 @@ fn summary(ctx: &ViewContext, service: &Service) -> Part {
 }
 
 /// Renders the service's networks. Node-local networks have no page to link to.
-fn networks(ctx: &ViewContext, spec: &ServiceSpec) -> Markup {
+fn networks(ctx: &ViewContext, spec: &ServiceSpec) -> Html {
     html! {
         @for (place, attached) in spec.networks().iter().enumerate() {
             @if place > 0 { ", " }
@@ -229,15 +229,15 @@ fn slots(ctx: &ViewContext, service: &Service) -> Part {
             (tasks_state(ctx, service)) " · " (mode(&spec.mode))
             " · " (familiar_image(&spec.task_template.container_spec.image))
         }
-        @if !progress.0.is_empty() { p { (progress) } }
+        @if !is_empty(&progress) { p { (progress) } }
         @if !slots.is_empty() { (table) }
     };
     Part::section("slots", "Tasks", Some(body))
 }
 
-fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
+fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Html {
     let Some((newest, previous)) = tasks.split_first() else {
-        return Markup::default();
+        return Html::default();
     };
     let name = match newest.slot.number() {
         Some(number) => number.to_string(),
@@ -264,7 +264,7 @@ fn slot(ctx: &ViewContext, tasks: &[&Task]) -> Markup {
 }
 
 /// Renders a task's state, its age and any error.
-fn attempt(ctx: &ViewContext, task: &Task) -> Markup {
+fn attempt(ctx: &ViewContext, task: &Task) -> Html {
     html! {
         (task_state(task)) " " (ago(task.status.at, ctx.now))
         @if !task.status.err.is_empty() { ": " (task.status.err) }
@@ -273,9 +273,9 @@ fn attempt(ctx: &ViewContext, task: &Task) -> Markup {
 }
 
 /// Renders a link to a task's node, if it has one that still exists.
-pub(super) fn place(ctx: &ViewContext, task: &Task) -> Markup {
+pub(super) fn place(ctx: &ViewContext, task: &Task) -> Html {
     let node = task.node.and_then(|node| ctx.state.node(node));
-    node.map_or_else(Markup::default, |node| node_link(node))
+    node.map_or_else(Html::default, |node| node_link(node))
 }
 
 fn revisions(ctx: &ViewContext, service: &Service) -> Part {
@@ -291,7 +291,7 @@ fn revisions(ctx: &ViewContext, service: &Service) -> Part {
     Part::section("revisions", "Revision history", list)
 }
 
-fn rollback_button(ctx: &ViewContext, service: &Service, revision: &Revision) -> Markup {
+fn rollback_button(ctx: &ViewContext, service: &Service, revision: &Revision) -> Html {
     html! {
         @if revision.current { (state(Tone::Good, "current")) }
         @else if !service.spec.is_workload() {

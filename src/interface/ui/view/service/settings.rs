@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use swarmr_api_types::format::{escape_controls, size, word};
 use swarmr_spec::container::{Healthcheck, Mount};
 use swarmr_spec::extension::RollingExtension;
@@ -13,7 +13,7 @@ use swarmr_state::Service;
 
 use crate::context::ViewContext;
 use crate::credentials;
-use crate::parts::{Part, facts, find_volume, node_link, short_list, volume_link};
+use crate::parts::{Part, facts, find_volume, is_empty, node_link, short_list, volume_link};
 
 pub(super) fn volumes(ctx: &ViewContext, service: &Service) -> Part {
     let mounts: Vec<&Mount> = service.spec.mounts().collect();
@@ -32,7 +32,7 @@ pub(super) fn volumes(ctx: &ViewContext, service: &Service) -> Part {
     Part::section("volumes", "Volumes", Some(body))
 }
 
-fn mount(ctx: &ViewContext, mount: &Mount) -> Markup {
+fn mount(ctx: &ViewContext, mount: &Mount) -> Html {
     html! {
         code { (mount.target) } ": " (mount.kind.as_deref().unwrap_or("volume"))
         @if !mount.source.is_empty() { " " }
@@ -42,7 +42,7 @@ fn mount(ctx: &ViewContext, mount: &Mount) -> Markup {
     }
 }
 
-fn volume(ctx: &ViewContext, name: &str) -> Markup {
+fn volume(ctx: &ViewContext, name: &str) -> Html {
     let node = ctx.state.volume_node(name);
     html! {
         @if find_volume(&ctx.state, name).is_ok() { (volume_link(name)) } @else { (name) }
@@ -84,12 +84,12 @@ pub(super) fn health_check(spec: &ServiceSpec) -> Part {
             Some((kind, _)) if kind == "NONE" => p.next { "Disabled." },
             Some((_, command)) => div.listing.line tabindex="0" { (credentials::command(&command.join(" "))) },
         }
-        @if timing.iter().any(|(_, value)| !value.0.is_empty()) { (facts(&timing)) }
+        @if timing.iter().any(|(_, value)| !is_empty(value)) { (facts(&timing)) }
     };
     Part::section("health-check", "Health check", Some(body))
 }
 
-pub(super) fn joined(items: impl IntoIterator<Item = impl ToString>) -> Markup {
+pub(super) fn joined(items: impl IntoIterator<Item = impl ToString>) -> Html {
     let items: Vec<String> = items.into_iter().map(|it| it.to_string()).collect();
     html! { (items.join(", ")) }
 }
@@ -126,14 +126,14 @@ pub(super) fn placement(spec: &ServiceSpec) -> Part {
     Part::section("placement", "Placement and resources", Some(body))
 }
 
-fn priority(spec: &ServiceSpec) -> Markup {
+fn priority(spec: &ServiceSpec) -> Html {
     html! {
         @if spec.priority() != 0 || !spec.preempts() { (spec.priority()) }
         @if !spec.preempts() { ", never preempts" }
     }
 }
 
-fn budget(spec: &ServiceSpec) -> Markup {
+fn budget(spec: &ServiceSpec) -> Html {
     let budget = spec.disruption_budget();
     html! {
         @if let Some(min) = budget.and_then(|it| it.min_available.as_ref()) { "at least " (min) " available" }
@@ -141,7 +141,7 @@ fn budget(spec: &ServiceSpec) -> Markup {
     }
 }
 
-fn order(spec: &ServiceSpec) -> Markup {
+fn order(spec: &ServiceSpec) -> Html {
     html! {
         @if let Some(ordered) = spec.ordered() {
             @if ordered.parallel_start { "slots start together" } @else { "slots start upwards" }
@@ -151,7 +151,7 @@ fn order(spec: &ServiceSpec) -> Markup {
     }
 }
 
-fn updates(rolling: Option<&RollingExtension>) -> Markup {
+fn updates(rolling: Option<&RollingExtension>) -> Html {
     let settings = rolling.into_iter().flat_map(|it| {
         [
             it.recreate.then(|| "all tasks stop first".to_owned()),
@@ -162,7 +162,7 @@ fn updates(rolling: Option<&RollingExtension>) -> Markup {
     joined(settings.flatten())
 }
 
-pub(in crate::view) fn amounts(resources: Option<Resources>) -> Markup {
+pub(in crate::view) fn amounts(resources: Option<Resources>) -> Html {
     let resources = resources.unwrap_or_default();
     let cpus = resources.nano_cpus;
     let memory = resources.memory_bytes;

@@ -63,7 +63,7 @@ impl HealthCheck {
         let mut first_seen_barriers: BTreeMap<Barrier, Instant> = BTreeMap::new();
         let mut firewalls = FirewallCheck::default();
         let mut ports = PortCheck::default();
-        for round in 0_usize.. {
+        for round in 0_usize..=usize::MAX {
             tick::sleep(INTERVAL).await;
             tokio::join!(
                 ports.update(&self.prober, round),

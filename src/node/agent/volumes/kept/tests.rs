@@ -158,7 +158,7 @@ async fn two_nodes_under_writes_are_captured_at_one_instant() {
     rows.create(&EngineVolume::local("empty")).await;
     // The application stores a file, and then its row. It shares the thread that pauses its containers.
     let writing = async {
-        for number in 0_u32.. {
+        for number in 0_u32..=u32::MAX {
             for (node, id, root) in &writers {
                 wait_until_resumed(node, id).await;
                 fs::write(root.join(number.to_string()), "content").unwrap();

@@ -8,7 +8,6 @@ mod leader;
 mod restore;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -196,9 +195,9 @@ impl<'a> Copies<'a> {
         }
     }
 
-    async fn report_progress(&self, target: &ClusterNode) -> Infallible {
+    async fn report_progress(&self, target: &ClusterNode) -> ! {
         let Some(sender) = &self.progress else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         loop {
             sleep(PROGRESS_INTERVAL).await;

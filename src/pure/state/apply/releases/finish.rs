@@ -300,7 +300,7 @@ impl State {
             .iter()
             .find(|it| it.id == service.id)
             .map(|it| &it.spec)
-            .or(Some(&service.spec).filter(|_| service.id == saved.id))
+            .or((service.id == saved.id).then_some(&service.spec))
         else {
             return Err(Rejected::Conflict {
                 problem: format!("another service is named {} now", service.name()),

@@ -333,7 +333,7 @@ impl State {
                 self.finish_work(index, at, &mut operation, error);
             }
             (Waiting | Preparing | Stopping | Working, OperationStep::Fail { error, kind }) => {
-                operation.error_kind = Some(kind).filter(|_| !stored.is_cancelled);
+                operation.error_kind = (!stored.is_cancelled).then_some(kind);
                 self.finish_work(index, at, &mut operation, Some(error));
             }
             (Working, OperationStep::Abandon { error, uncertain }) => {

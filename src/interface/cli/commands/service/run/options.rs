@@ -1,7 +1,5 @@
 //! The options of `swarmr run`: those of `service create`, and the ones that `docker run` adds.
 
-use std::convert::Infallible;
-
 use clap::{Arg, Args, value_parser};
 use swarmr_spec::container::Mount;
 
@@ -83,7 +81,7 @@ fn adapt(arg: Arg) -> Arg {
         ),
         "entrypoint" => arg
             .value_name("PROGRAM")
-            .value_parser(|text: &str| Ok::<_, Infallible>(Words(vec![text.to_owned()]))),
+            .value_parser(|text: &str| Ok::<_, !>(Words(vec![text.to_owned()]))),
         "limit_cpu" => arg.long("cpus").alias("limit-cpu"),
         "limit_memory" => arg.short('m').long("memory").alias("limit-memory"),
         "limit_pids" => arg.alias("pids-limit"),
