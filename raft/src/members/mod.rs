@@ -396,4 +396,4 @@ impl Drop for Paused<'_> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

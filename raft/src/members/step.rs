@@ -33,7 +33,7 @@ impl Members {
         self.check_leader()
     }
 
-    /// Performs one change, through both phases of joint consensus.
+    /// Performs one change. openraft uses joint consensus unless it differs by a single voter.
     pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
         let deadline = Instant::now() + self.timing().quorum_timeout();
         loop {

@@ -10,6 +10,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::*;
+use crate::types::{Consensus, Membership, Payload};
 use crate::{CallKind, Config, Machine, Raft, Transport, TransportError};
 
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
@@ -18,6 +19,23 @@ const RELAXED_TIMING: Timing = Timing {
     lease: Duration::from_millis(300),
     election_max: Duration::from_millis(900),
 };
+
+/// Proposes the first half of a removal by joint consensus, which a leader of 0.3.0 uses for every change.
+pub(crate) async fn begin_joint_removal(consensus: Consensus, id: MemberId) {
+    let stored = consensus
+        .metrics()
+        .borrow_watched()
+        .membership_config
+        .clone();
+    let old = BTreeSet::from_iter(stored.membership().voter_ids());
+    let new = &old - &BTreeSet::from([id]);
+    let nodes = stored
+        .membership()
+        .nodes()
+        .map(|(id, it)| (*id, it.clone()));
+    let joint = Membership::new(vec![old, new], BTreeMap::from_iter(nodes)).unwrap();
+    let _ = consensus.append_membership(joint, Payload::Blank, []).await;
+}
 
 struct Nothing;
 
@@ -104,8 +122,6 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
         transport.start(dir.path(), id).await;
         first.add_member(member(id), WAIT_LIMIT).await.unwrap();
     }
-    // Member 4 may still be in the joint configuration of its own addition, which would be mistaken
-    // for the removal below.
     let fourth = transport.0.lock().unwrap()[&4].clone();
     until(&fourth, |status| {
         !status.changing && status.members.len() == 4
@@ -115,10 +131,7 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
     transport.kill(2);
     transport.kill(3);
     let consensus = first.consensus().clone();
-    let removal = ChangeMembers::RemoveVoters(BTreeSet::from([4]));
-    let removal = tokio::spawn(async move {
-        let _ = consensus.change_membership(removal, false).await;
-    });
+    let removal = tokio::spawn(begin_joint_removal(consensus, 4));
     until(&fourth, |status| status.changing).await;
     transport.kill(1);
     removal.await.unwrap();

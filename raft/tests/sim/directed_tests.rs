@@ -1,11 +1,9 @@
 //! Scripted histories for cases that rarely occur by chance.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, timeout};
 
@@ -15,6 +13,7 @@ use super::observer::Observer;
 use super::registers::Change;
 use super::steps::{self, Process, pause};
 use crate::codec::{self, Candidacy, Request, RequestBody, Response};
+use crate::members::tests::begin_joint_removal;
 use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 
@@ -177,8 +176,7 @@ fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
         cluster.network.cut([(1, 2), (1, 3)]);
         let consensus = previous.raft.consensus().clone();
         let removal = async move {
-            let change = ChangeMembers::RemoveVoters(BTreeSet::from([3]));
-            let change = consensus.change_membership(change, false);
+            let change = begin_joint_removal(consensus, 3);
             timeout(Duration::from_millis(50), change).await.is_err()
         };
         if steps::run_in_process(previous.process, removal).await != Some(true) {
