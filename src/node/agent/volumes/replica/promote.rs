@@ -23,7 +23,7 @@ const TASK_WAIT: Duration = Duration::from_secs(1);
 /// How long a promotion waits for a verification before the others get their turn.
 const VERIFICATION_WAIT: Duration = Duration::from_secs(2);
 
-/// The volumes of one failover.
+/// The volumes of one group in a failover.
 #[derive(Debug, Clone)]
 struct Promotion {
     /// The log index of the failover.
@@ -36,8 +36,10 @@ struct Promotion {
 }
 
 impl Promotion {
-    fn all(desired: &DesiredReplicas) -> Vec<Self> {
-        let mut by_index: BTreeMap<u64, Self> = BTreeMap::new();
+    /// One log entry can fail over several groups. Volumes belong together if the same generation holds
+    /// their recorded snapshot.
+    fn all(desired: &DesiredReplicas, generations: &[Generation]) -> Vec<Self> {
+        let mut by_group = BTreeMap::new();
         for (name, volume) in &desired.promotions {
             let Some(binding) = &volume.binding else {
                 continue;
@@ -45,7 +47,12 @@ impl Promotion {
             let Some(snapshot_at) = binding.promoted_snapshot else {
                 continue;
             };
-            let promotion = by_index.entry(binding.since).or_insert(Self {
+            // The snapshots of two groups can have the same time.
+            let recorded = generations.iter().position(|it| {
+                it.manifest.snapshot_at == snapshot_at && it.manifest.volumes.contains_key(name)
+            });
+            let group = (binding.since, snapshot_at, recorded);
+            let promotion = by_group.entry(group).or_insert(Self {
                 index: binding.since,
                 snapshot_at,
                 is_restored: binding.recovery.is_some(),
@@ -53,15 +60,20 @@ impl Promotion {
             });
             promotion.volumes.insert(name.clone(), binding.identity);
         }
-        by_index.into_values().collect()
+        by_group.into_values().collect()
     }
 
     /// Returns the generation to promote. It is the same one in every attempt, so that all volumes
     /// come from one instant.
     fn choose(&self, store: &Store) -> io::Result<Option<Generation>> {
         let generations = store.generations()?;
-        let is_chosen = |it: &&Generation| it.manifest.promoted_for == Some(self.index);
-        if let Some(chosen) = generations.iter().find(is_chosen) {
+        // The other groups of the failover mark their generations with the same index.
+        let marked = generations.iter().filter(|it| {
+            let listed = &it.manifest.volumes;
+            it.manifest.promoted_for == Some(self.index)
+                && self.volumes.keys().all(|name| listed.contains_key(name))
+        });
+        if let Some(chosen) = promotable(marked, self.snapshot_at) {
             return Ok(Some(chosen.clone()));
         }
         let candidates = generations.iter().filter(|it| self.accepts(it));
@@ -119,7 +131,11 @@ impl Volumes {
     /// Attempts every pending promotion.
     pub(super) async fn promote_all(&self, desired: &DesiredReplicas) {
         let mut errors = BTreeMap::new();
-        for promotion in Promotion::all(desired) {
+        let names: Vec<String> = desired.promotions.keys().cloned().collect();
+        let load = move |store: &Store| store.generations_of(&names);
+        // Each promotion reads the store again, and reports why it cannot.
+        let generations = self.with_store(load).await.unwrap_or_default();
+        for promotion in Promotion::all(desired, &generations) {
             let error = match self.promote(&promotion).await {
                 Ok(()) | Err(ReplicaError::Verifying) => continue,
                 Err(error) => error,

@@ -232,7 +232,13 @@ impl Node {
     }
 
     fn bind_group(&self, binding: &Binding) {
-        let volumes = GROUP.map(|name| AssignedVolume {
+        self.bind_each([binding, binding]);
+    }
+
+    /// Assigns a binding to each volume of `GROUP`.
+    fn bind_each(&self, bindings: [&Binding; 2]) {
+        let volumes = GROUP.into_iter().zip(bindings);
+        let volumes = volumes.map(|(name, binding)| AssignedVolume {
             name: name.to_owned(),
             binding: Some(binding.clone()),
             is_outdated: binding.node != self.volumes.node,
@@ -245,12 +251,17 @@ impl Node {
             },
         });
         let retention = Some(ClusterSpec::VOLUME_RETENTION);
+        let volumes: Vec<_> = volumes.collect();
         self.volumes.assign_copies(retention, &volumes);
     }
 
     /// Assigns `binding` and no replica, and runs the promotions and the retention once.
     async fn maintain(&self, binding: &Binding) {
-        self.bind_group(binding);
+        self.maintain_each([binding, binding]).await;
+    }
+
+    async fn maintain_each(&self, bindings: [&Binding; 2]) {
+        self.bind_each(bindings);
         self.volumes.assign_replicas(&AssignedProtection::default());
         let desired = self.volumes.replicas.desired().unwrap();
         self.volumes.promote_all(&desired).await;
@@ -313,6 +324,46 @@ async fn a_promotion_takes_the_newest_generation_with_its_labels() {
     assert_eq!(read(&root), "written since");
     assert!(store.generations().unwrap().is_empty());
     assert_eq!(node.trash().await, [""; 0]);
+}
+
+/// Adds a generation of one volume, which has a file with its name.
+fn add_alone(store: &Store, name: &str, snapshot_at: i64) {
+    let mut manifest = manifest(snapshot_at);
+    manifest.volumes.retain(|volume, _| volume == name);
+    let spare = store.open_spare(name, None).unwrap();
+    fs::write(spare.path.join("file"), name).unwrap();
+    store.commit(&manifest, [&spare]).unwrap();
+}
+
+#[tokio::test]
+async fn one_failover_promotes_each_group_from_its_own_generation() {
+    for times in [[1, 2], [2, 1], [1, 1]] {
+        let [node] = nodes();
+        let store = node.store().await;
+        for (name, snapshot_at) in GROUP.into_iter().zip(times) {
+            add_alone(&store, name, snapshot_at);
+        }
+        let bindings = times.map(|snapshot_at| failover(&node, snapshot_at));
+        node.maintain_each(bindings.each_ref()).await;
+        assert_eq!(check_mounts(&node).await, Ok(()), "{times:?}");
+        for name in GROUP {
+            let volume = node.volume(name).await.unwrap();
+            assert_eq!(read(&volume.mountpoint), name, "{times:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_has_left_a_group_is_not_promoted_from_the_groups_older_generation() {
+    let [node] = nodes();
+    let store = node.store().await;
+    add(&store, &manifest(1), None);
+    add_alone(&store, "logs", 2);
+    let bindings = [1, 2].map(|snapshot_at| failover(&node, snapshot_at));
+    node.maintain_each(bindings.each_ref()).await;
+    for (name, content) in [("data", "1"), ("logs", "logs")] {
+        assert_eq!(read(&node.volume(name).await.unwrap().mountpoint), content);
+    }
 }
 
 #[tokio::test]
