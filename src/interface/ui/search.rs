@@ -21,7 +21,7 @@ use crate::view::View;
 
 /// Maximum number of results.
 const MAX_RESULTS: usize = 15;
-const IMAGES_DEADLINE: Duration = Duration::from_secs(1);
+const IMAGES_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,17 +36,20 @@ struct Hit {
 pub(crate) async fn answer(ui_user: &UiUser, query: &Query) -> Response<Body> {
     let state = ui_user.api_client.state();
     let text = query.get("q").unwrap_or_default();
-    let images = image_names(&ui_user.api_client, query.get("list").is_none()).await;
-    let hits = hits(
-        &state,
-        &images,
-        text.trim(),
-        ui_user.api_client.namespaces().is_some(),
-    );
+    let is_confined = ui_user.api_client.namespaces().is_some();
+    let find = async |asks_nodes| {
+        let images = image_names(&ui_user.api_client, asks_nodes).await;
+        hits(&state, &images, text.trim(), is_confined)
+    };
+    let is_named = |hit: &Hit| hit.name.eq_ignore_ascii_case(text.trim());
+    let mut hits = find(false).await;
     if query.get("list").is_some() {
         return reply::html(StatusCode::OK, list(&hits));
     }
-    let is_exact_match = |hit: &&Hit| hits.len() == 1 || hit.name.eq_ignore_ascii_case(text.trim());
+    if !hits.first().is_some_and(is_named) {
+        hits = find(true).await;
+    }
+    let is_exact_match = |hit: &&Hit| hits.len() == 1 || is_named(hit);
     if let Some(hit) = hits.first().filter(is_exact_match) {
         return reply::redirect(&hit.href);
     }
@@ -54,8 +57,8 @@ pub(crate) async fn answer(ui_user: &UiUser, query: &Query) -> Response<Body> {
     Layout::of(ui_user, &title).answer(StatusCode::OK, list(&hits))
 }
 
-/// Returns the images of the services and, if `asks_nodes` is set, all others. Suggestions go without,
-/// because each keystroke would query every node.
+/// Returns the images of the services and, if `asks_nodes` is set, all others. Suggestions and exact
+/// matches go without, because a node may be slow to answer.
 async fn image_names(api_client: &InProcessClient, asks_nodes: bool) -> BTreeSet<String> {
     if api_client.namespaces().is_some() {
         return BTreeSet::new();
