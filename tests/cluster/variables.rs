@@ -160,7 +160,7 @@ fn extended_the_cli_and_the_web_ui_change_variables_alike() -> Result<()> {
     for shown in [
         "This release has failed.",
         "The stack runs release 5.",
-        "placeholder=\"lost\"",
+        "name=\"value-B\" value=\"lost\"",
     ] {
         assert!(form.0.contains(shown), "{}", form.0);
     }

@@ -200,9 +200,12 @@ impl Shop {
             Request::Restore => "swarmr stack restore --code current --yes shop",
             Request::Rollback => "swarmr stack rollback --data --yes shop",
         };
+        let script = format!("echo $$ >client.pid; exec {script}");
         let id = self.operations()?.first().map_or(0, |it| it.id) + 1;
         let client = || -> Result<Output> {
-            let output = self.cluster.run_on(self.follower, script, 3 * WAIT_LIMIT)?;
+            let output = self
+                .cluster
+                .run_on(self.follower, &script, 3 * WAIT_LIMIT)?;
             if output.succeeded() {
                 let serves = self.check_runs_on_engines();
                 serves
@@ -255,9 +258,8 @@ impl Shop {
     fn inject(&self, blow: Blow) -> Result<Option<(Fault, usize)>> {
         let (fault, host) = match blow {
             Blow::KillClient => {
-                let host = &self.cluster.hosts[self.follower];
-                let client = host.processes_named(&["swarmr", "stack"]).pop();
-                client.context("the client has exited")?.kill();
+                let kill = "kill -KILL $(<client.pid)";
+                self.cluster.run_on(self.follower, kill, WAIT_LIMIT)?.ok()?;
                 return Ok(None);
             }
             Blow::KillLeader => (Fault::DaemonKilled, self.leader()?),
