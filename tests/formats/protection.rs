@@ -441,6 +441,11 @@ fn protection_formats_are_compatible_with_releases() {
         ..protection()
     };
     check_sample(&mut group, "unbound", &unbound);
+    let restored = VolumeProtection {
+        discarded: Some((Timestamp(1_000), SNAPSHOT_AT)),
+        ..protection()
+    };
+    check_sample(&mut group, "volume-with-discarded", &restored);
     let failing = Replica {
         failing_since: Some(SNAPSHOT_AT),
         missing_images: [("db:1".to_owned(), "a reason".to_owned())].into(),

@@ -254,6 +254,11 @@ fn release_progress_formats_are_compatible_with_releases() {
         inputs: None,
     };
     check_sample(&mut group, "Release", &release);
+    let with_job = Release {
+        has_started_job: true,
+        ..release.clone()
+    };
+    check_sample(&mut group, "Release-started-job", &with_job);
     let inputs = ReleaseInputs {
         variables: [("TAG".to_owned(), "1".to_owned())].into(),
         definitions: "URL=db:$TAG\n".to_owned(),
