@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
-use testhosts::{Host, Hosts, WEB_PORT, eventually};
+use testhosts::{Host, Hosts, IMAGE_WEB_1, WEB_PORT, eventually};
 
 use super::{
     READY_PORT, REQUEST_DEADLINE, create_service, ensure_removed, floating_ip, holders, hosts,
@@ -13,7 +13,7 @@ use super::{
     wait_for_status, write_script,
 };
 use crate::real::routes::swarmr;
-use crate::real::{WAIT_LIMIT, form_with_one_manager};
+use crate::real::{WAIT_LIMIT, form, form_with_one_manager};
 
 const HEALTHY: &str = "The cluster is healthy";
 const DROP_VRRP: &str = "iptables -I INPUT -p 112 -j DROP";
@@ -181,13 +181,7 @@ fn check_partial_faults(hosts: &Hosts) -> Result<()> {
     holder.sh(&restore)?.ok()?;
 
     let worker = &hosts[1];
-    let cut = |verb: &str| -> Result<()> {
-        for (host, peer) in [(manager, worker), (worker, manager)] {
-            let rule = format!("iptables {verb} INPUT -s {} -j DROP", peer.address());
-            host.sh(&rule)?.ok()?;
-        }
-        Ok(())
-    };
+    let cut = |verb: &str| change_cut(verb, manager, worker);
     cut("-I")?;
     wait_for_ready_status(hosts, worker, 503)?;
     wait_for_ready_status(hosts, &hosts[2], 200)?;
@@ -229,6 +223,15 @@ fn check_partial_faults(hosts: &Hosts) -> Result<()> {
     wait_for_ready_status(hosts, manager, 200)
 }
 
+/// Inserts (`-I`) or deletes (`-D`) the rules that drop IP packets between two hosts. ARP passes them.
+fn change_cut(verb: &str, one: &Host, other: &Host) -> Result<()> {
+    for (host, peer) in [(one, other), (other, one)] {
+        let rule = format!("iptables {verb} INPUT -s {} -j DROP", peer.address());
+        host.sh(&rule)?.ok()?;
+    }
+    Ok(())
+}
+
 fn ensure_served(hosts: &Hosts, target: (Ipv4Addr, u16)) -> Result<()> {
     let status = hosts.client().get(target, "/", REQUEST_DEADLINE)?.status;
     ensure!(status == 200, "status {status}");
@@ -248,13 +251,7 @@ fn check_cut(hosts: &Hosts) -> Result<()> {
     hosts.each(install_keepalived)?;
     form_with_one_manager(hosts)?;
     swarmr(manager, &format!("update --floating-ip {address}"))?;
-    let cut = |verb: &str| -> Result<()> {
-        for (host, peer) in [(manager, worker), (worker, manager)] {
-            let rule = format!("iptables {verb} INPUT -s {} -j DROP", peer.address());
-            host.sh(&rule)?.ok()?;
-        }
-        Ok(())
-    };
+    let cut = |verb: &str| change_cut(verb, manager, worker);
     for (serving, stranded) in [(manager, worker), (worker, manager)] {
         let constraint = format!("--constraint node.hostname=={}", serving.name());
         create_service(manager, &constraint)?;
@@ -272,6 +269,66 @@ fn check_cut(hosts: &Hosts) -> Result<()> {
         })?;
         wait_for_status(manager, HEALTHY)?;
         swarmr(manager, "service rm web")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn extended_a_cut_off_node_with_a_task_leaves_the_address_to_the_majority() -> Result<()> {
+    let hosts = hosts(3)?;
+    hosts.explain(check_minority(&hosts))
+}
+
+fn check_minority(hosts: &Hosts) -> Result<()> {
+    const SINGLE_PORT: u16 = WEB_PORT + 1;
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    // All are managers, so that any two keep the quorum.
+    form(hosts)?;
+    // With a task of its own, a node withdraws only because another answers ARP.
+    create_service(&hosts[0], "--mode global")?;
+    swarmr(&hosts[0], &format!("update --floating-ip {address}"))?;
+    wait_for_status(&hosts[0], HEALTHY)?;
+    let first = wait_for_holder(hosts, address)?;
+    let serving = hosts
+        .iter()
+        .find(|it| it.name() != first.name())
+        .context("one host")?;
+    let create = format!(
+        "service create --quiet --no-resolve-image --name single --publish {SINGLE_PORT}:80 \
+         --constraint node.hostname=={} {IMAGE_WEB_1}",
+        serving.name()
+    );
+    swarmr(serving, &create)?;
+    wait_for_status(serving, HEALTHY)?;
+
+    for cuts_holder in [true, false] {
+        let holder = wait_for_holder(hosts, address)?;
+        let cut_off = hosts
+            .iter()
+            .filter(|it| it.name() != serving.name())
+            .find(|it| (it.name() == holder.name()) == cuts_holder)
+            .context("the address has moved to the node of the single task")?;
+        let cut = |verb: &str| {
+            let mut majority = hosts.iter().filter(|it| it.name() != cut_off.name());
+            majority.try_for_each(|peer| change_cut(verb, cut_off, peer))
+        };
+        cut("-I")?;
+        eventually("only the majority holds and serves", WAIT_LIMIT, || {
+            // A node that has yet to claim the address lacks it too, but still runs keepalived.
+            ensure_removed(hosts, cut_off, address.into())?;
+            let holders = holders(hosts, address.into())?;
+            let names = Vec::from_iter(holders.iter().map(|it| it.name()));
+            ensure!(names.len() == 1 && names != [cut_off.name()], "{names:?}");
+            (0..8).try_for_each(|_| ensure_served(hosts, (address, SINGLE_PORT)))
+        })?;
+        cut("-D")?;
+        eventually("it is a candidate again", WAIT_LIMIT, || {
+            ensure!(!keepalived_processes(cut_off).is_empty(), "not yet");
+            Ok(())
+        })?;
+        wait_for_status(serving, HEALTHY)?;
+        wait_for_holder(hosts, address)?;
     }
     Ok(())
 }
