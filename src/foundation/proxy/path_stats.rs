@@ -87,24 +87,45 @@ pub(crate) fn path_key(method: &str, path: &str) -> String {
     let mut key = String::with_capacity(method.len() + path.len().min(64) + 4);
     key.push_str(method);
     key.push(' ');
-    for (index, segment) in path.split('/').skip(1).enumerate() {
-        if index == SEGMENTS_MAX {
-            key.push_str("/**");
+    let mut rest = path.trim_start_matches(|it| it != '/');
+    for _ in 0..SEGMENTS_MAX {
+        let Some(tail) = rest.strip_prefix('/') else {
             break;
-        }
+        };
+        // `split` costs several times as much on segments this short.
+        let end = tail.bytes().position(|byte| byte == b'/');
+        let segment;
+        (segment, rest) = tail.split_at(end.unwrap_or(tail.len()));
         key.push('/');
         key.push_str(if is_variable(segment) { "*" } else { segment });
+    }
+    if !rest.is_empty() {
+        key.push_str("/**");
     }
     key
 }
 
-fn is_variable(segment: &str) -> bool {
-    let is_odd = |byte: u8| !byte.is_ascii_graphic() || b"%@;=?#".contains(&byte);
-    if segment.len() > SEGMENT_BYTES_MAX || segment.bytes().any(is_odd) {
-        return true;
+/// A segment may be an ID if the weights of its bytes add up to more than 1. This is a table because
+/// every request pays for each byte.
+static WEIGHTS: [u8; 256] = {
+    let mut weights = [2; 256];
+    let mut byte = b'!';
+    while byte <= b'~' {
+        weights[byte as usize] = match byte {
+            b'%' | b'@' | b';' | b'=' | b'?' | b'#' => 2,
+            b'0'..=b'9' => 1,
+            _ => 0,
+        };
+        byte += 1;
     }
-    let digits = segment.bytes().filter(u8::is_ascii_digit).count();
-    digits > 1 || (digits == 1 && segment.len() == 1)
+    weights
+};
+
+fn is_variable(segment: &str) -> bool {
+    let weight = |byte: u8| u32::from(WEIGHTS[usize::from(byte)]);
+    segment.len() > SEGMENT_BYTES_MAX
+        || matches!(segment.as_bytes(), [b'0'..=b'9'])
+        || segment.bytes().map(weight).sum::<u32>() > 1
 }
 
 #[cfg(test)]
@@ -120,6 +141,8 @@ mod tests {
             ("/reset/abcdefghijklmnopqrstuvwxyz", "/reset/*"),
             ("/users/a@b.test/cart;session=x", "/users/*/*"),
             ("/caf%C3%A9/é", "/*/*"),
+            ("/a/b/c/d", "/a/b/c/d"),
+            ("/a/b/c/d/", "/a/b/c/d/**"),
             ("/a/b/c/d/e/f", "/a/b/c/d/**"),
         ] {
             assert_eq!(path_key("GET", path), format!("GET {expected}"));
