@@ -296,3 +296,27 @@ fn extended_a_service_follows_a_moved_tag_only_on_request() -> Result<()> {
         })
     }))
 }
+
+#[test]
+fn extended_a_search_finds_a_built_image() -> Result<()> {
+    let hosts = cluster(1)?;
+    let node = &hosts[0];
+    let context = node.folder().join("home/homemade");
+    fs::create_dir(&context)?;
+    fs::write(
+        context.join("Dockerfile"),
+        "FROM scratch\nCOPY Dockerfile /\n",
+    )?;
+    sh(
+        node,
+        &format!("swarmr build -t homemade:1 {}", context.display()),
+    )?;
+    hosts.explain(browse(node, "http://", |browser, _| {
+        browser.press("/")?;
+        browser.press("homemade")?;
+        browser.press(ENTER)?;
+        browser.wait_for_text("1 image")?;
+        browser.wait_for_text("homemade:1")?;
+        inspect(browser, "built-image")
+    }))
+}

@@ -1,17 +1,15 @@
-//! The web UI in a browser, on local daemons: long lists, built images, a lost quorum, and what the
+//! The web UI in a browser, on local daemons: long lists, a lost quorum, and what the
 //! script does for forms.
-
-use std::fs;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::{ENTER, activate, fill, inspect, run};
+use super::{activate, fill, inspect, run};
 use crate::cluster::helpers::{cluster, id};
 use crate::page::browser::Browser;
 
 #[test]
-fn extended_long_lists_have_pages_and_a_built_image_is_found() -> Result<()> {
+fn extended_long_lists_have_pages() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     for number in 1..=130 {
@@ -22,12 +20,6 @@ fn extended_long_lists_have_pages_and_a_built_image_is_found() -> Result<()> {
         });
         node.api().post("/services/create", &spec)?;
     }
-    let context = tempfile::tempdir()?;
-    fs::write(context.path().join("Dockerfile"), "FROM python\n")?;
-    run(
-        node,
-        &format!("build -t homemade:1 {}", context.path().display()),
-    )?;
 
     let browser = Browser::open()?;
     let base = browser.sign_in(node, "http://")?;
@@ -44,12 +36,7 @@ fn extended_long_lists_have_pages_and_a_built_image_is_found() -> Result<()> {
         activate(&browser, "Next")?;
         browser.wait_for_text("Previous")?;
     }
-    browser.press("/")?;
-    browser.press("homemade")?;
-    browser.press(ENTER)?;
-    browser.wait_for_text("1 image")?;
-    browser.wait_for_text("homemade:1")?;
-    inspect(&browser, "built-image")
+    Ok(())
 }
 
 #[test]
