@@ -101,7 +101,6 @@ fn measure_in(
             ])
             .args(["--password-file", &password])
             .args(arguments)
-            .current_dir(volume)
             .output()?;
         ensure!(output.status.success(), "{output:?}");
         Ok(Usage::of(std::process::id())?.since(before))
@@ -121,7 +120,7 @@ fn measure_in(
         Ok(Round {
             node: Usage::of_daemon(cluster.source)?.since(node),
             leader: Usage::of_daemon(cluster.holder)?.since(leader),
-            plain: restic(&["backup", "."])?,
+            plain: restic(&["backup", &volume.to_string_lossy()])?,
         })
     };
     restic(&["init"])?;
