@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::migrations::restore_of;
-use super::request::{OperationRequest, begin_on};
+use super::request::{OperationRequest, begin_on, wait_for_phase};
 use super::worker::{KEEP_ALIVE_INTERVAL, Worker};
 use super::{create, direct, restore};
 use crate::request::{RequestContext, RequestError};
@@ -86,6 +86,8 @@ async fn begin_here(
 ) -> Result<Worker, RequestError> {
     let left = || RequestError::Conflict("this node has left the cluster".to_owned());
     let id = begin_on(api, request, Some(api.here().ok_or_else(left)?)).await?;
+    // A worker takes an operation that its manager has not published yet for one that has ended.
+    wait_for_phase(api, id, OperationPhase::Waiting).await?;
     let api = api.clone();
     Ok(Worker { api, id })
 }

@@ -11,12 +11,15 @@ use swarmr_state::objects::volume::{
     RestoreSource, VolumeAction, VolumeOperation, VolumeRestore, Work,
 };
 use swarmr_state::{Op, Reply, State};
+use tokio::time::timeout;
 
 use crate::request::{RequestContext, RequestError};
 use crate::snapshots;
 use crate::volumes::change;
 use crate::volumes::transfer::{NodeStream, keeps_replaced};
 use crate::volumes::users::{check_jobs, check_pods, is_stopping};
+
+const PUBLICATION_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The request for an operation. Its maker has authorized the source of a restore, and has checked the
 /// release with [`RequestContext::check_release`].
@@ -244,6 +247,13 @@ pub async fn wait_for_phase(
     phase: OperationPhase,
 ) -> Result<Arc<VolumeOperation>, RequestError> {
     let mut states = api.control.watch_state();
+    // The write that has recorded it may be acknowledged before its state is published here.
+    let is_recorded = states.wait_for(|state| state.operations().any(|it| it.id >= id));
+    if timeout(PUBLICATION_DEADLINE, is_recorded).await.is_err() {
+        return Err(RequestError::Conflict(format!(
+            "operation {id} has begun, but this manager lags behind; follow it with `swarmr operation wait {id}`"
+        )));
+    }
     loop {
         let operation = states.borrow_and_update().operation(id).cloned();
         match operation {
