@@ -289,7 +289,8 @@ mod tests {
 
     #[test]
     fn election_wire_format_is_stable() {
-        let (vote, last) = (Vote::new(4, 1), Some(log_id(3, 2, 7)));
+        let vote = Vote::new(4, 1);
+        let last = Some(log_id(3, 2, 7));
         let leader = Vote::new_committed(3, 2);
         for (from, flag) in [(None, 0), (Some(leader), 1)] {
             let mut request = VoteRequest::<TypeConfig>::new(vote, last);
@@ -306,7 +307,8 @@ mod tests {
 
     #[test]
     fn append_response_wire_format_is_stable() {
-        let (previous, last) = (log_id(2, 1, 6), Some(log_id(3, 1, 7)));
+        let previous = log_id(2, 1, 6);
+        let last = Some(log_id(3, 1, 7));
         let conflict = AppendError::Conflict {
             log_id: previous,
             hint: None,

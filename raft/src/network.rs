@@ -241,7 +241,8 @@ impl Link {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let (previous, last) = (request.prev_log_id, appends::last(&request));
+        let previous = request.prev_log_id;
+        let last = appends::last(&request);
         let response = self.append_call(request).await?;
         let result = response.into_result(previous, last);
         result.ok_or_else(|| unreachable(CallError::Mismatch))

@@ -121,7 +121,8 @@ impl State {
         fn retained(node: Option<&Node>) -> &[DeletedVolume] {
             node.map_or(&[], |it| it.description.deleted_volumes.retained.as_slice())
         }
-        let (old, new) = (retained(before), retained(after));
+        let old = retained(before);
+        let new = retained(after);
         // A daemon that has just started lists nothing yet.
         let has_listed =
             |node: Option<&Node>| node.is_none_or(|it| it.description.volumes.is_some());
