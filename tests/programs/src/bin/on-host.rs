@@ -3,6 +3,8 @@
 //! `DOCKER_HOST` is swarmr's socket, or the engine's own with `--engine`: so a client's own tests, or a
 //! few commands by hand, show how the two differ. Exits as the command does.
 //!
+//! `--copy` gives each host its own copies of the programs, so that the command may upgrade swarmr.
+//!
 //! `--peer` adds a second host of the same kind. Its socket is `PEER_DOCKER_HOST`. The hosts'
 //! addresses are `HOST_ADDRESS` and `PEER_ADDRESS`.
 //!
@@ -19,7 +21,7 @@ use std::thread;
 use anyhow::{Context, Result, bail};
 use testhosts::{Hosts, Setup};
 
-const USAGE: &str = "on-host --swarmr PATH|--engine [--peer|--reboot] COMMAND [WORD...]";
+const USAGE: &str = "on-host --swarmr PATH|--engine [--copy] [--peer|--reboot] COMMAND [WORD...]";
 const PEER_SOCKET: &str = "/run/peer.sock";
 
 fn main() -> ExitCode {
@@ -39,6 +41,7 @@ fn run() -> Result<ExitCode> {
         Some("--engine") => None,
         _ => bail!(USAGE),
     };
+    let copy_programs = args.next_if_eq("--copy").is_some();
     let has_peer = args.next_if_eq("--peer").is_some();
     let reboots = !has_peer && args.next_if_eq("--reboot").is_some();
     let program = args.next().context(USAGE)?;
@@ -47,6 +50,7 @@ fn run() -> Result<ExitCode> {
     let setup = Setup {
         swarmr: swarmr.clone(),
         live_restore: swarmr.is_some(),
+        copy_programs,
         ..Setup::engines(1 + u8::from(has_peer))
     };
     let hosts = Hosts::with_engines(&setup)?;

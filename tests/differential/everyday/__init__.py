@@ -1,0 +1,1 @@
+"""Times everyday operations with default settings, beside their peers. See scripts/benchmarks/everyday."""
