@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::Signal;
+use swarmr_client::watch::PollTimer;
 use swarmr_protocol::upgrade::{
     ArtifactFormat, UpgradeArtifact, UpgradeOrder, UpgradePhase, UpgradeProgress,
 };
 use swarmr_spec::Digest;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::health::{HealthCheck, Streak};
 use crate::host::Host;
@@ -23,7 +24,6 @@ use crate::trial::{Trial, installed_path};
 
 /// How long the new program must stay healthy before it is installed.
 const TRIAL_DURATION: Duration = Duration::from_secs(3);
-const HEALTH_POLL: Duration = Duration::from_millis(250);
 /// The return to the old program is not held to a short timeout that was meant for the new one.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -210,6 +210,7 @@ impl<'a> Switch<'a> {
     async fn wait_for_health(&mut self, timeout: Duration, duration: Duration) -> Result<()> {
         let deadline = Instant::now() + timeout;
         let mut streak = Streak::default();
+        let timer = PollTimer::start();
         loop {
             self.daemon.ensure_running()?;
             match self.health.check(self.daemon.pid).await {
@@ -228,7 +229,7 @@ impl<'a> Switch<'a> {
                         .note(format!("waiting for the daemon: {reason:#}"));
                 }
             }
-            sleep(HEALTH_POLL).await;
+            timer.tick().await;
         }
     }
 }

@@ -9,7 +9,7 @@ mod poll;
 use std::time::Duration;
 
 use clap::Args;
-pub(crate) use swarmr_client::watch::{Line, Operation, task_error};
+pub(crate) use swarmr_client::watch::{Line, Operation, PollTimer, task_error};
 use swarmr_client::watch::{ServiceWatch, WaitStatus};
 use swarmr_spec::{Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,7 +20,8 @@ use crate::output::failure::{Exit, Failure};
 pub(crate) use draw::ProgressRenderer;
 pub(crate) use poll::{Step, Wait, WaitFlags};
 
-pub(crate) const POLL_PERIOD: Duration = Duration::from_millis(200);
+/// The delay before a failed request is repeated.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long polls may fail consecutively. A leader election takes far less time.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -114,6 +115,7 @@ pub(crate) async fn wait(
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
+    let timer = PollTimer::start();
     loop {
         if let Some(outcome) = watcher.step().await? {
             return outcome;
@@ -122,7 +124,7 @@ pub(crate) async fn wait(
             return Err(watcher.timeout_failure());
         }
         tokio::select! {
-            () = tokio::time::sleep(POLL_PERIOD) => {}
+            () = timer.tick() => {}
             _ = interrupt.recv() => return Err(interrupted(service)),
         }
     }

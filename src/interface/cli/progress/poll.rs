@@ -5,7 +5,7 @@ use swarmr_spec::{Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use super::{Line, POLL_PERIOD, ProgressFlags, ProgressRenderer, RETRY_TIMEOUT};
+use super::{Line, PollTimer, ProgressFlags, ProgressRenderer, RETRY_TIMEOUT};
 use crate::output::capitalised;
 use crate::output::failure::{Exit, Failure};
 
@@ -90,6 +90,7 @@ impl Wait {
         let mut interrupt = signal(SignalKind::interrupt())
             .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
         let mut last_response = Instant::now();
+        let timer = PollTimer::start();
         loop {
             let lines = match poll().await {
                 Ok(Step::Done(result)) => {
@@ -124,7 +125,7 @@ impl Wait {
                 return Err(self.abandoned(Exit::TimedOut, &cause));
             }
             tokio::select! {
-                () = tokio::time::sleep(POLL_PERIOD) => {}
+                () = timer.tick() => {}
                 _ = interrupt.recv() => return Err(self.abandoned(Exit::Interrupted, "interrupted")),
             }
         }

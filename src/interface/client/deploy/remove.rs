@@ -9,9 +9,9 @@ use super::change::{ChangeLog, Verb};
 use super::files::{Kind, ListedFile};
 use super::objects::{StackObjects, remove_stack_objects};
 use super::{DeployError, label_of, stack_services};
+use crate::watch::PollTimer;
 use crate::{Client, ClientError, api, filters};
 
-const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// The default time for the tasks of a removed stack to stop. It exceeds any common grace period.
 pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
@@ -179,6 +179,7 @@ async fn wait_for_tasks(
     services: &BTreeSet<String>,
     timeout: Duration,
 ) -> Result<(), DeployError> {
+    let timer = PollTimer::start();
     let started = tokio::time::Instant::now();
     while !services.is_empty() {
         // The API cannot filter by a removed service.
@@ -199,7 +200,7 @@ async fn wait_for_tasks(
         if started.elapsed() >= timeout {
             return Err(DeployError::TimedOut { left });
         }
-        tokio::time::sleep(POLL_PERIOD).await;
+        timer.tick().await;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! without I/O.
 
 mod snapshot;
+mod timer;
 mod tracker;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,7 @@ use swarmr_spec::Schedule;
 
 pub use self::snapshot::task_error;
 use self::snapshot::{paused_before, snapshot};
+pub use self::timer::PollTimer;
 pub use self::tracker::{Line, WaitStatus};
 use self::tracker::{Snapshot, Tracker};
 use crate::deploy::{runs_once, stack_services};

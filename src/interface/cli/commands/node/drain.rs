@@ -1,7 +1,5 @@
 //! `swarmr node drain`, `pause`, `activate`.
 
-use std::time::Duration;
-
 use clap::Args;
 use swarmr_api_types::format::planning::format_drain_plan;
 use swarmr_api_types::node::{Drain, DrainingTask};
@@ -9,17 +7,14 @@ use swarmr_client::api;
 use swarmr_spec::shell::quote;
 use swarmr_spec::{Availability, Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::Instant;
 
 use super::{Handover, change};
 use crate::commands::volume;
 use crate::connect::context::Context;
 use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
-use crate::progress::{Line, ProgressRenderer};
-
-const POLL_PERIOD: Duration = Duration::from_millis(500);
-/// Consecutive failed polls that are tolerated. A leader election takes far less time.
-const MAX_FAILED_POLLS: u32 = 60;
+use crate::progress::{Line, PollTimer, ProgressRenderer, RETRY_TIMEOUT};
 
 #[derive(Debug, Args)]
 #[command(
@@ -213,11 +208,12 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
-    let mut failed_polls = 0;
+    let mut last_response = Instant::now();
+    let timer = PollTimer::start();
     loop {
         match context.call(api::nodes::inspect(&name)).await {
             Ok(node) => {
-                failed_polls = 0;
+                last_response = Instant::now();
                 let Some(drain) = node.swarmr.as_ref().and_then(|it| it.drain.as_ref()) else {
                     return Err(Failure::new(
                         Exit::Conflict,
@@ -240,14 +236,11 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
             // A leader election may be in progress. The poll is read-only, so retrying is safe.
             Err(failure)
                 if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
-                    && failed_polls < MAX_FAILED_POLLS =>
-            {
-                failed_polls += 1;
-            }
+                    && last_response.elapsed() < RETRY_TIMEOUT => {}
             Err(failure) => return Err(failure),
         }
         tokio::select! {
-            () = tokio::time::sleep(POLL_PERIOD) => {}
+            () = timer.tick() => {}
             _ = interrupt.recv() => {
                 let name = quote(&name);
                 return Err(Failure::new(

@@ -8,7 +8,7 @@ use swarmr_api_types::Task;
 use swarmr_api_types::one_off::OneOffCommand;
 use swarmr_api_types::task::{DesiredState, TaskState};
 use swarmr_client::api;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::create::env_entry;
 use super::exec::{Process, relay};
@@ -19,9 +19,8 @@ use crate::commands::volume::interrupted;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{terminal, word};
-use crate::progress::task_error;
+use crate::progress::{PollTimer, task_error};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A shorter wait for the task is not explained.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
 const PLACEMENT_DEADLINE: Duration = Duration::from_secs(30);
@@ -167,6 +166,7 @@ async fn prepared_task(context: &Context, job: &str) -> Result<Task, Failure> {
     let began_at = Instant::now();
     let filters = [("service".to_owned(), job.to_owned())];
     let mut shown = String::new();
+    let timer = PollTimer::start();
     loop {
         let task = context
             .call(api::tasks::list().filters(&filters))
@@ -199,7 +199,7 @@ async fn prepared_task(context: &Context, job: &str) -> Result<Task, Failure> {
             context.say(&format!("waiting for the task, which is {reason}"));
             shown = reason;
         }
-        sleep(POLL_INTERVAL).await;
+        timer.tick().await;
     }
 }
 
@@ -220,11 +220,12 @@ async fn failed_start(context: &Context, task: &Task) {
 /// Returns the command's result once its output has ended.
 async fn outcome(context: &Context, task: &Task) -> Result<(), Failure> {
     let deadline = Instant::now() + EXIT_DEADLINE;
+    let timer = PollTimer::start();
     let container = loop {
         let is_overdue = Instant::now() > deadline;
         match inspect(context, task).await {
             Ok(container) if !container.running => break container,
-            Ok(_) if !is_overdue => sleep(POLL_INTERVAL).await,
+            Ok(_) if !is_overdue => timer.tick().await,
             Err(failure) if failure.exit == Exit::NotFound => return Err(stopped("removed")),
             _ => return Err(disconnected()),
         }
@@ -250,11 +251,12 @@ async fn outcome(context: &Context, task: &Task) -> Result<(), Failure> {
 async fn await_state(context: &Context, task: &Task, state: TaskState) -> Result<Task, Failure> {
     let deadline = Instant::now() + TASK_DEADLINE;
     let id = task.id.to_string();
+    let timer = PollTimer::start();
     loop {
         match context.call(api::tasks::inspect(&id)).await {
             Ok(task) if task.status.state >= state => return Ok(task),
             Err(failure) if failure.exit == Exit::NotFound => return Err(stopped("removed")),
-            Ok(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            Ok(_) if Instant::now() < deadline => timer.tick().await,
             _ => return Err(disconnected()),
         }
     }

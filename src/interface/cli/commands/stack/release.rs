@@ -19,7 +19,7 @@ use super::log_tail::log_tail;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, word};
-use crate::progress::{POLL_PERIOD, RETRY_TIMEOUT};
+use crate::progress::{PollTimer, RETRY_DELAY, RETRY_TIMEOUT};
 
 /// How often in a row a plan may be outdated by the time that it is applied.
 pub(super) const ATTEMPTS: usize = 20;
@@ -104,7 +104,7 @@ impl ReleaseCommand<'_> {
                 attempts += 1;
                 match plan.apply(&self.context.client).await {
                     Err(error) if error.is_stale() && attempts < ATTEMPTS => {
-                        sleep(POLL_PERIOD).await;
+                        sleep(RETRY_DELAY).await;
                         continue;
                     }
                     Err(_) if attempts < ATTEMPTS && self.is_blocked().await => continue,
@@ -178,6 +178,7 @@ impl ReleaseCommand<'_> {
             return Ok(false);
         }
         let mut shown = None;
+        let timer = PollTimer::start();
         loop {
             let operations = self.operations().await;
             let Some(ahead) = operations.iter().rfind(|it| is_ahead(it)) else {
@@ -195,7 +196,7 @@ impl ReleaseCommand<'_> {
                     format!("timed out: {kind} {id} has not finished, so nothing was changed");
                 return Err(Failure::new(Exit::TimedOut, message).next(format!("{hint}.")));
             }
-            sleep(POLL_PERIOD).await;
+            timer.tick().await;
         }
     }
 
@@ -209,6 +210,7 @@ impl ReleaseCommand<'_> {
             "waiting for {description}; --supersede replaces it"
         ));
         let mut shown = BTreeMap::new();
+        let timer = PollTimer::start();
         while let Some(release) = self
             .poll(ahead.release)
             .await?
@@ -221,7 +223,7 @@ impl ReleaseCommand<'_> {
                 return Err(Failure::new(Exit::TimedOut, message)
                     .next("Deploy again later, or with --supersede."));
             }
-            sleep(POLL_PERIOD).await;
+            timer.tick().await;
         }
         Ok(())
     }
@@ -231,6 +233,7 @@ impl ReleaseCommand<'_> {
         let deadline = self.deadline().filter(|_| !self.always_rolls_back);
         let mut shown = BTreeMap::new();
         let mut failed: Option<(StackRelease, SafeText)> = None;
+        let timer = PollTimer::start();
         loop {
             let Some(release) = self.poll(number).await? else {
                 // The history goes with the stack, as after the rollback of a first deployment.
@@ -282,7 +285,7 @@ impl ReleaseCommand<'_> {
                     self.show_pending(&release, &mut shown);
                 }
             }
-            sleep(POLL_PERIOD).await;
+            timer.tick().await;
         }
     }
 
@@ -303,7 +306,7 @@ impl ReleaseCommand<'_> {
                     if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
                         && started.elapsed() < RETRY_TIMEOUT =>
                 {
-                    sleep(POLL_PERIOD).await
+                    sleep(RETRY_DELAY).await
                 }
                 Err(failure) => {
                     return Err(failure.next(format!(

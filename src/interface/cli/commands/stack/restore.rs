@@ -14,7 +14,7 @@ use crate::commands::operation;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::terminal;
-use crate::progress::{POLL_PERIOD, WaitFlags};
+use crate::progress::{RETRY_DELAY, WaitFlags};
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Code {
@@ -168,7 +168,7 @@ impl ReleaseCommand<'_> {
             }
             attempts += 1;
             match plan.begin_restore(&self.context.client).await {
-                Err(error) if error.is_stale() && attempts < ATTEMPTS => sleep(POLL_PERIOD).await,
+                Err(error) if error.is_stale() && attempts < ATTEMPTS => sleep(RETRY_DELAY).await,
                 begun => return Ok(Some(begun?)),
             }
         }

@@ -2,13 +2,14 @@
 
 use swarmr_client::api;
 use swarmr_spec::ClusterSpec;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::UpgradeArgs;
 use super::prepare::{Target, release_level};
-use super::rollout::{POLL_INTERVAL, SETTLE_DEADLINE};
+use super::rollout::SETTLE_DEADLINE;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::progress::PollTimer;
 
 /// A label of the cluster, which marks the hold as this command's and has the held level as
 /// its value. A later run ends such a hold, but never one that a user has set.
@@ -90,6 +91,7 @@ async fn wait_for_level(
 ) -> Result<(), Failure> {
     context.say(&format!("Raising the format level to {level}"));
     let deadline = Instant::now() + SETTLE_DEADLINE * 2;
+    let timer = PollTimer::start();
     for manager in managers {
         // Each manager restarts its part of the cluster while it converts its data.
         while !manager
@@ -107,7 +109,7 @@ async fn wait_for_level(
                     Failure::new(Exit::TimedOut, message).next("\"swarmr status\" shows why.")
                 );
             }
-            sleep(POLL_INTERVAL).await;
+            timer.tick().await;
         }
     }
     context.print(&format!(

@@ -2,9 +2,10 @@
 
 use tokio::time::{Instant, sleep};
 
-use super::rollout::{POLL_INTERVAL, SETTLE_DEADLINE};
+use super::rollout::SETTLE_DEADLINE;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::progress::RETRY_DELAY;
 
 /// Repeats a request for a limited time while its failure `is_transient`.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
@@ -23,7 +24,7 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
             context.say(&format!("Waiting: {}", failure.message));
             shown = Some(failure.message);
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 

@@ -7,15 +7,15 @@ use swarmr_api_types::node::Reachability;
 use swarmr_api_types::upgrade::{UpgradeOrder, UpgradePhase, UpgradeProgress};
 use swarmr_client::api;
 use swarmr_spec::NodeId;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::UpgradeArgs;
 use super::access::Access;
 use super::prepare::Target;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::progress::PollTimer;
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the cluster may take to recover from a restart.
 pub(super) const SETTLE_DEADLINE: Duration = Duration::from_secs(60);
 /// How much longer than its timeout a node may be silent: it stops a daemon that hangs, and starts
@@ -57,6 +57,7 @@ async fn wait_until_safe(
     let included = Vec::from_iter(targets.iter().map(|it| it.node.id));
     let deadline = Instant::now() + SETTLE_DEADLINE;
     let mut shown = None;
+    let timer = PollTimer::start();
     loop {
         let failure = match context.call(api::nodes::list()).await {
             Ok(nodes) => match obstacle(&nodes, &included, next_node(&nodes, pending)) {
@@ -72,7 +73,7 @@ async fn wait_until_safe(
             context.say(&format!("Waiting: {}", failure.message));
             shown = Some(failure.message);
         }
-        sleep(POLL_INTERVAL).await;
+        timer.tick().await;
     }
 }
 
@@ -156,6 +157,7 @@ pub(super) async fn follow(
     let silence_limit = Duration::from_secs(args.timeout.into()) + SILENCE_ALLOWANCE;
     let mut last_seen = Instant::now();
     let mut shown = String::new();
+    let timer = PollTimer::start();
     loop {
         let reason = match access.progress(context).await {
             Ok(Some(progress)) if progress.attempt == attempt => {
@@ -178,7 +180,7 @@ pub(super) async fn follow(
             return Err(Failure::new(Exit::OutcomeUnknown, message)
                 .next("Check its daemon. The file upgrade/record.json in its state directory has the outcome."));
         }
-        sleep(POLL_INTERVAL).await;
+        timer.tick().await;
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, familiar_image};
-use crate::progress::{POLL_PERIOD, RETRY_TIMEOUT};
+use crate::progress::{PollTimer, RETRY_DELAY, RETRY_TIMEOUT};
 
 /// Deadline for fetching an image, or measuring directories.
 const WORK_DEADLINE: Duration = Duration::from_secs(3600);
@@ -57,7 +57,7 @@ impl ProjectNode<'_> {
                         ..ImportProgress::default()
                     }));
                 }
-                Err(_) if started.elapsed() < RETRY_TIMEOUT => sleep(POLL_PERIOD).await,
+                Err(_) if started.elapsed() < RETRY_TIMEOUT => sleep(RETRY_DELAY).await,
                 Err(error) => return Err(Failure::from(error).next(self.continues())),
             }
         }
@@ -76,6 +76,7 @@ impl ProjectNode<'_> {
     async fn poll_until_final(&self) -> Result<ImportProgress, Failure> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         let mut shown = BTreeSet::new();
+        let timer = PollTimer::start();
         loop {
             let progress = self.poll(&ImportStep::Settle).await?;
             if progress.phase.is_final() {
@@ -91,7 +92,7 @@ impl ProjectNode<'_> {
                 let message = format!("timed out: the import of {} has not ended", self.stack);
                 return Err(Failure::new(Exit::TimedOut, message).next(self.continues()));
             }
-            sleep(POLL_PERIOD).await;
+            timer.tick().await;
         }
     }
 
@@ -149,6 +150,7 @@ impl<'a> Takeover<'a> {
             ));
         }
         let mut shown = None;
+        let timer = PollTimer::start();
         loop {
             let progress = self.node.poll(&ImportStep::Progress).await?;
             let is_new = shown.replace(progress.phase) != Some(progress.phase);
@@ -168,7 +170,7 @@ impl<'a> Takeover<'a> {
                     )));
                 }
             }
-            sleep(POLL_PERIOD).await;
+            timer.tick().await;
         }
     }
 
