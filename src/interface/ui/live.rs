@@ -33,6 +33,8 @@ pub(crate) const MAX_STREAMS: usize = 200;
 const CPU_SHARE_DIVISOR: u32 = 5;
 /// Lower bound of the average delay, which limits each browser to about three updates per second.
 const MIN_PAUSE: Duration = Duration::from_millis(300);
+/// The same while the user waits for the verdict on a change.
+const MIN_PAUSE_PENDING: Duration = Duration::from_millis(50);
 /// Upper bound of the average delay between a change and its update.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Assumed rendering time until one has been measured.
@@ -94,7 +96,7 @@ pub(crate) fn follow(
         query,
         cache: NodeDataCache::default(),
         sent: None,
-        pause: pause(open_streams(&permit), INITIAL_RENDER_TIME),
+        pause: pause(open_streams(&permit), INITIAL_RENDER_TIME, false),
         permit,
     };
     let shutdown = ui_user.api_client.shutdown().cancelled_owned();
@@ -140,7 +142,8 @@ impl LiveStream {
         };
         let (rendered, took) = with_poll_time(rendering).await;
         let rendered = rendered.ok()?;
-        self.pause = pause(open_streams(&self.permit), took);
+        let is_pending = self.cache.follower.is_pending();
+        self.pause = pause(open_streams(&self.permit), took, is_pending);
         let part_digests = part_digests(&rendered);
         let update = match &self.sent {
             None if last_seen_digest(&self.ui_request) == Some(digest(&part_digests)) => {
@@ -178,12 +181,17 @@ fn open_streams(permit: &OwnedSemaphorePermit) -> usize {
 
 /// Returns the average delay before the next rendering, given the number of subscribers and the
 /// rendering time.
-fn pause(open_streams: usize, took: Duration) -> Duration {
+fn pause(open_streams: usize, took: Duration, is_pending: bool) -> Duration {
     let open_streams = u32::try_from(open_streams).unwrap_or(u32::MAX);
     let pause = took
         .saturating_mul(CPU_SHARE_DIVISOR)
         .saturating_mul(open_streams);
-    pause.clamp(MIN_PAUSE, MAX_PAUSE)
+    let min = if is_pending {
+        MIN_PAUSE_PENDING
+    } else {
+        MIN_PAUSE
+    };
+    pause.clamp(min, MAX_PAUSE)
 }
 
 /// Returns the digest of what the browser shows. After a reconnect, it is the last event's ID.
@@ -256,9 +264,12 @@ mod tests {
     #[test]
     fn many_viewers_stay_within_their_budget() {
         let millis = Duration::from_millis;
-        assert_eq!(pause(1, millis(5)), MIN_PAUSE);
-        assert_eq!(pause(50, millis(10)), millis(2500));
-        assert_eq!(pause(MAX_STREAMS, millis(100)), MAX_PAUSE);
+        assert_eq!(pause(1, millis(5), false), MIN_PAUSE);
+        assert_eq!(pause(1, millis(5), true), MIN_PAUSE_PENDING);
+        for is_pending in [false, true] {
+            assert_eq!(pause(50, millis(10), is_pending), millis(2500));
+            assert_eq!(pause(MAX_STREAMS, millis(100), is_pending), MAX_PAUSE);
+        }
     }
 
     #[test]
