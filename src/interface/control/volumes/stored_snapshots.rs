@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use swarmr_restic::StoredBackup;
 use swarmr_spec::Timestamp;
 use swarmr_state::State;
@@ -12,6 +13,8 @@ use crate::request::{RequestContext, RequestError};
 
 /// The length of the ID of a snapshot that recorded none, which is that of its first backup.
 const DERIVED_ID_CHARS: usize = 12;
+/// How many volumes are listed at once. Each listing spends half a second on deriving its key.
+const LISTINGS_MAX: usize = 4;
 
 /// The volumes of a stack at one instant, in their destinations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,8 +41,10 @@ impl StoredSnapshot {
     }
 }
 
-/// The backups of each volume, each with its destination, oldest first.
-type Listings = BTreeMap<String, Vec<(String, StoredBackup)>>;
+/// The backups of a volume, each with its destination, oldest first.
+type Listing = Vec<(String, StoredBackup)>;
+/// By volume.
+type Listings = BTreeMap<String, Listing>;
 
 /// Returns a stack's complete snapshots, oldest first. Without a `destination`, each volume's own is read.
 /// With one, the result has the snapshots of which it holds at least a part.
@@ -56,23 +61,8 @@ pub async fn stored_snapshots(
         let recorded = state.protections().map(|it| &it.name);
         unread.extend(recorded.filter(|name| name.starts_with(&prefix)).cloned());
     }
-    let mut listings = Listings::new();
-    while let Some(volume) = unread.pop_first() {
-        let mut found = Vec::new();
-        for destination in places(&state, &volume, destination) {
-            api.check_policy(|it| it.change_volume(&volume)).await?;
-            let repository = read_repository(api, &state, &volume, &destination).await?;
-            let eligible = repository.eligible(&state, None).into_iter();
-            let eligible = eligible.filter(|it| !it.is_bind_mount);
-            found.extend(eligible.map(|backup| (destination.clone(), backup)));
-        }
-        // An earlier release may have had other volumes.
-        let snapshots = found.iter().filter_map(|(_, it)| snapshot_of(it, stack));
-        let members = snapshots.flat_map(|it| &it.volumes);
-        let new = members.filter(|name| **name != volume && !listings.contains_key(*name));
-        unread.extend(new.cloned());
-        listings.insert(volume, found);
-    }
+    let read = |volume| read_volume(api, &state, volume, destination);
+    let listings = read_members(stack, unread, read).await?;
     let is_known = |stamp: ReleaseStamp| {
         let history = state.stack_history(stack);
         let release = history.and_then(|it| it.release(stamp.number));
@@ -87,6 +77,48 @@ pub async fn stored_snapshots(
         });
     }
     Ok(snapshots)
+}
+
+/// Lists the volumes in `unread`, and the others of their snapshots, which an earlier release may have had.
+async fn read_members<F: Future<Output = Result<Listing, RequestError>>>(
+    stack: &str,
+    mut unread: BTreeSet<String>,
+    read: impl Fn(String) -> F,
+) -> Result<Listings, RequestError> {
+    let mut listings = Listings::new();
+    while !unread.is_empty() {
+        let reads = Vec::from_iter(unread.iter().cloned().map(&read));
+        let found: Vec<Listing> = stream::iter(reads)
+            .buffered(LISTINGS_MAX)
+            .try_collect()
+            .await?;
+        listings.extend(unread.into_iter().zip(found));
+        let backups = listings.values().flatten();
+        let snapshots = backups.filter_map(|(_, it)| snapshot_of(it, stack));
+        let members = snapshots.flat_map(|it| &it.volumes);
+        unread = members
+            .filter(|it| !listings.contains_key(*it))
+            .cloned()
+            .collect();
+    }
+    Ok(listings)
+}
+
+async fn read_volume(
+    api: &RequestContext,
+    state: &State,
+    volume: String,
+    requested: Option<&str>,
+) -> Result<Listing, RequestError> {
+    let mut found = Vec::new();
+    for destination in places(state, &volume, requested) {
+        api.check_policy(|it| it.change_volume(&volume)).await?;
+        let repository = read_repository(api, state, &volume, &destination).await?;
+        let eligible = repository.eligible(state, None).into_iter();
+        let eligible = eligible.filter(|it| !it.is_bind_mount);
+        found.extend(eligible.map(|backup| (destination.clone(), backup)));
+    }
+    Ok(found)
 }
 
 /// Returns the destinations to read for a volume. A read-only one has another cluster's backups, which
@@ -245,6 +277,27 @@ mod tests {
             ("rows".to_owned(), at("near", rows)),
             ("uploads".to_owned(), at("far", uploads)),
         ])
+    }
+
+    #[tokio::test]
+    async fn volumes_are_listed_together_and_once_with_their_former_companions() {
+        let steps = std::cell::RefCell::new(Vec::new());
+        let read = async |volume: String| {
+            steps.borrow_mut().push(format!("begin {volume}"));
+            tokio::task::yield_now().await;
+            steps.borrow_mut().push("end".to_owned());
+            let backup = tagged(&volume, 1, &["former", "rows", "uploads"]);
+            Ok(vec![("near".to_owned(), backup)])
+        };
+        let present = ["rows", "uploads"].map(str::to_owned);
+        let listings = read_members("shop", present.into(), &read).await.unwrap();
+        assert_eq!(listings["former"][0].1.id, "former-1");
+        assert_eq!(listings["uploads"][0].1.id, "uploads-1");
+        let steps = steps.borrow().join(", ");
+        assert_eq!(
+            steps,
+            "begin rows, begin uploads, end, end, begin former, end"
+        );
     }
 
     #[test]
