@@ -10,6 +10,7 @@ mod levels;
 mod limits;
 mod links;
 mod page;
+mod parts;
 mod real;
 mod system;
 mod tidy;
