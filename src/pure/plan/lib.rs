@@ -109,6 +109,7 @@ fn prepare<'a>(
     let Some(mut reconciler) = ServiceReconciler::of(state, service, now) else {
         return Break(reap::clean_up_removed_service(state, service, now));
     };
+    reconciler.cleared = capacity.cleared.clone();
     if node_loss::settle_displaced(&mut reconciler) {
         return Break(reconciler.close());
     }

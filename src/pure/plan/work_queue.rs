@@ -291,17 +291,19 @@ impl WorkQueue {
         };
         let mut due = std::mem::take(&mut self.unsettled);
         let mut stacks = BTreeSet::new();
+        let mut migrating = BTreeSet::new();
         for id in state.touched().services_since(seen) {
             due.insert(id);
             if let Some(service) = state.service(id) {
                 stacks.extend(service.spec.stack());
                 // Its dependents may be waiting for this change.
                 due.extend(state.dependents_of(service.name()));
-                // A migration is also awaited indirectly.
-                if let Some(stack) = service.spec.stack().filter(|_| state.is_migration(service)) {
-                    due.extend(state.stack_services(stack).map(|member| member.id));
-                }
+                migrating.extend(service.spec.stack().filter(|_| state.is_migration(service)));
             }
+        }
+        // A migration is also awaited indirectly.
+        for stack in migrating {
+            due.extend(state.stack_services(stack).map(|member| member.id));
         }
         // A release's migration also waits for the updates of indirect dependencies.
         for active in stacks.into_iter().filter_map(|it| state.active_release(it)) {

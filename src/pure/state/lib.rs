@@ -34,6 +34,7 @@ use swarmr_spec::{
 };
 
 use self::objects::alert::AlertKey;
+use self::objects::dependency::DependencyIndex;
 use self::objects::drill::Drill;
 use self::objects::history::History;
 use self::objects::oidc::{OidcProvider, OidcSession};
@@ -189,9 +190,7 @@ pub struct State {
     document_users: DocumentUsers,
     /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,
-    /// The reverse dependency index: pairs of a service's name and the ID of a service that depends
-    /// on it.
-    dependents: OrdSet<(String, ServiceId)>,
+    dependency_index: DependencyIndex,
     network_names: OrdMap<String, NetworkId>,
     /// For each volume name, the nodes that report a volume with that name, and whether that node's
     /// volume is network storage.

@@ -12,6 +12,7 @@ use swarmr_state::{Change, NamespaceUsage, Service, State, Task, Usage};
 
 use super::candidate_cache::CandidateCache;
 use super::demand::{Charge, Demand};
+use crate::reconcile::depends::ClearedServices;
 
 #[derive(Debug)]
 pub(crate) struct CapacityTracker<'a> {
@@ -38,6 +39,8 @@ pub(crate) struct CapacityTracker<'a> {
     /// Whether the current service has changed since it was last reconciled, or has never been
     /// reconciled.
     is_new: bool,
+    /// It is valid for as long as the tracker is: for one state.
+    pub(crate) cleared: ClearedServices,
 }
 
 impl<'a> CapacityTracker<'a> {
@@ -55,6 +58,7 @@ impl<'a> CapacityTracker<'a> {
         let mut capacity = Self {
             changed,
             is_new: false,
+            cleared: ClearedServices::default(),
             state,
             rankings,
             journal: Vec::new(),

@@ -1,9 +1,11 @@
 //! Start order: evaluates the conditions of a service's dependencies.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use swarmr_spec::extension::dependency::{Condition, Dependency};
-use swarmr_spec::{Mode, Nanos, Timestamp, UpdatePolicy};
+use swarmr_spec::{Mode, Nanos, ServiceId, Timestamp, UpdatePolicy};
 use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::job::{Job, Outcome, completed_by_run};
 use swarmr_state::objects::release_progress::ActiveRelease;
@@ -18,6 +20,47 @@ use super::rollout::probation;
 /// Outside of a release, services are written one after the other, so a dependency's update can begin, and
 /// even fail, this long before that of its dependant.
 const SAME_RELEASE_WITHIN: Nanos = Nanos::from_secs(10);
+
+/// What a search of indirect dependencies looks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Search {
+    Update,
+    UnfinishedMigration,
+    FailedMigration { since: Timestamp, margin: Nanos },
+}
+
+/// The services below which each search has found nothing in one state. The reconcilers of a pass share
+/// it, or each service of a chain would walk all of those below it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ClearedServices(Rc<RefCell<BTreeMap<Search, BTreeSet<ServiceId>>>>);
+
+/// Returns the first result of `check`, which must depend only on the state and on `search`.
+///
+/// A service also awaits the migrations that it depends on through other services. One in between that a
+/// release leaves unchanged meets its condition all along.
+fn search<T>(
+    reconciler: &ServiceReconciler<'_>,
+    search: Search,
+    check: impl Fn(&Dependency, &Service) -> Option<T>,
+) -> Option<T> {
+    let state = reconciler.state;
+    let mut cleared = reconciler.cleared.0.borrow_mut();
+    let cleared = cleared.entry(search).or_default();
+    if search == Search::Update {
+        return state.search_dependencies(reconciler.service, |_| true, cleared, check);
+    }
+    let check_migration = |dependency: &Dependency, awaited: &Service| {
+        let is_awaited =
+            dependency.condition == Condition::Completed && state.is_migration(awaited);
+        is_awaited.then(|| check(dependency, awaited))?
+    };
+    state.search_dependencies(
+        reconciler.service,
+        |it| it.on_update,
+        cleared,
+        check_migration,
+    )
+}
 
 /// Returns the first unmet dependency. With `for_update`, only dependencies that gate updates are
 /// considered.
@@ -48,12 +91,10 @@ fn update_before_migration(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> 
     if !is_migration_of_release(reconciler) {
         return None;
     }
-    reconciler
-        .state
-        .transitive_dependencies(reconciler.service)
-        .into_iter()
-        .filter_map(|(dependency, _)| unmet_dependency(reconciler.state, dependency, true))
-        .find(|it| it.standing == DependencyState::Updating)
+    search(reconciler, Search::Update, |dependency, _| {
+        unmet_dependency(reconciler.state, dependency, true)
+            .filter(|it| it.standing == DependencyState::Updating)
+    })
 }
 
 fn is_migration_of_release(reconciler: &ServiceReconciler<'_>) -> bool {
@@ -74,20 +115,9 @@ pub(crate) fn changing_release<'a>(
 }
 
 pub(crate) fn unfinished_migration(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> {
-    awaited_migrations(reconciler.state, reconciler.service)
-        .into_iter()
-        .find_map(|dependency| unmet_dependency(reconciler.state, dependency, true))
-}
-
-/// Returns the migrations that a service awaits, directly or through other services. One in between that
-/// a release leaves unchanged meets its condition all along.
-fn awaited_migrations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
-    state
-        .dependencies_through(service, |it| it.on_update)
-        .into_iter()
-        .filter(|(it, awaited)| it.condition == Condition::Completed && state.is_migration(awaited))
-        .map(|(dependency, _)| dependency)
-        .collect()
+    search(reconciler, Search::UnfinishedMigration, |dependency, _| {
+        unmet_dependency(reconciler.state, dependency, true)
+    })
 }
 
 /// A migration that is repeated after a restore waits for its database, even if that is scaled to 0.
@@ -156,13 +186,22 @@ pub(crate) fn failure(
     } else {
         SAME_RELEASE_WITHIN
     };
-    let direct = dependencies.iter().filter(|it| it.on_update);
-    let all = direct.chain(awaited_migrations(state, reconciler.service));
-    for dependency in all.filter(|it| !it.optional) {
-        let service = state.find_service_named(&dependency.service);
-        if service.is_some_and(|it| has_failed(state, it, dependency.condition, since, margin)) {
-            return Some(format!("because service {} has failed", dependency.service));
-        }
+    let failed = |dependency: &Dependency, service: &Service| {
+        (!dependency.optional && has_failed(state, service, dependency.condition, since, margin))
+            .then(|| format!("because service {} has failed", dependency.service))
+    };
+    let mut direct = dependencies.iter().filter(|it| it.on_update);
+    let failure = direct
+        .find_map(|it| failed(it, state.find_service_named(&it.service)?))
+        .or_else(|| {
+            search(
+                reconciler,
+                Search::FailedMigration { since, margin },
+                failed,
+            )
+        });
+    if failure.is_some() {
+        return failure;
     }
     // A migration may take as long as it needs, and an update of the dependency has its own deadline.
     let unmet = unmet(reconciler, true).filter(|it| {

@@ -42,11 +42,10 @@ impl State {
         self.rebuild_selector_index();
         self.rebuild_namespace_index();
         self.rebuild_file_followers();
-        self.dependents = OrdSet::new();
+        self.rebuild_dependency_index();
         self.balanced = OrdSet::new();
         let all: Vec<ServiceId> = self.services.keys().copied().collect();
         for service in all {
-            self.index_dependencies(service, None);
             self.index_balance(service);
         }
         self.network_names = self

@@ -81,7 +81,8 @@ impl State {
     }
 
     pub(super) fn check_dependencies(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
-        match self.dependency_cycle(spec) {
+        let previous = self.service_named(&spec.name).map(|it| &*it.spec);
+        match self.dependency_cycle(spec, previous) {
             None => Ok(()),
             Some(circle) => Err(Rejected::DependencyCircle {
                 name: spec.name.clone(),

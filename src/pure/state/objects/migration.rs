@@ -4,6 +4,7 @@
 //! These rules read only what specs declare and releases record. `apply` uses them, so they cannot change
 //! without a new format level.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::ServiceSpec;
@@ -38,17 +39,43 @@ pub fn defaults_to_job(spec: &ServiceSpec) -> bool {
 /// Returns whether `spec` is a job without a schedule: by its kind, by its mode, or because one of `others`
 /// waits for its completion.
 pub fn runs_once<'a>(spec: &ServiceSpec, others: impl Iterator<Item = &'a ServiceSpec>) -> bool {
+    runs_once_if(spec, || is_awaited(spec, others))
+}
+
+fn runs_once_if(spec: &ServiceSpec, is_awaited: impl FnOnce() -> bool) -> bool {
     can_complete(spec)
         && spec.schedule().is_none()
-        && (spec.declared_kind() == Some(ServiceKind::Job)
-            || spec.mode.is_job()
-            || is_awaited(spec, others))
+        && (spec.declared_kind() == Some(ServiceKind::Job) || spec.mode.is_job() || is_awaited())
 }
 
 /// Returns whether one of `others` waits for the completion of `spec`.
 pub fn is_awaited<'a>(spec: &ServiceSpec, others: impl Iterator<Item = &'a ServiceSpec>) -> bool {
-    let mut dependencies = others.flat_map(ServiceSpec::depends_on);
-    dependencies.any(|it| it.service == spec.name && it.condition == Condition::Completed)
+    others.flat_map(awaited_names).any(|name| name == spec.name)
+}
+
+fn awaited_names(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let dependencies = spec.depends_on().iter();
+    let awaited = dependencies.filter(|it| it.condition == Condition::Completed);
+    awaited.map(|it| it.service.as_str())
+}
+
+/// The services whose completion some specs wait for. It answers [`is_awaited`] and [`runs_once`] for many
+/// services, without reading those specs again for each.
+#[derive(Debug, Default)]
+pub struct Awaited(BTreeSet<String>);
+
+impl Awaited {
+    pub fn by<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Self {
+        Self(specs.flat_map(awaited_names).map(str::to_owned).collect())
+    }
+
+    pub fn contains(&self, spec: &ServiceSpec) -> bool {
+        self.0.contains(&spec.name)
+    }
+
+    pub fn runs_once(&self, spec: &ServiceSpec) -> bool {
+        runs_once_if(spec, || self.contains(spec))
+    }
 }
 
 impl State {
@@ -69,7 +96,7 @@ impl State {
 
     /// Applies [`runs_once`] to a stored service.
     pub fn is_job(&self, service: &Service) -> bool {
-        !service.spec.is_workload() && runs_once(&service.spec, self.dependents(service))
+        !service.spec.is_workload() && runs_once_if(&service.spec, || self.is_awaited(service))
     }
 
     /// Like [`Self::is_job`], but only as far as all managers agree. Those of level 5 ignore the kind.
@@ -77,7 +104,7 @@ impl State {
         self.is_job(service)
             && (self.supports(Feature::ServiceKinds)
                 || service.spec.mode.is_job()
-                || is_awaited(&service.spec, self.dependents(service)))
+                || self.is_awaited(service))
     }
 
     /// Returns the specs of the services that depend on this one.

@@ -182,7 +182,10 @@ fn check_indexes(state: &State, found: &mut Violations) {
         "name_followers",
     );
     check_index(fresh.balanced == state.balanced, "balanced");
-    check_index(fresh.dependents == state.dependents, "dependents");
+    check_index(
+        fresh.dependency_index == state.dependency_index,
+        "dependency_index",
+    );
     check_index(fresh.network_names == state.network_names, "network_names");
     check_index(state.configs.is_indexed(), "configs");
     check_index(state.secrets.is_indexed(), "secrets");

@@ -8,6 +8,7 @@ mod certificates;
 mod clients;
 mod clock;
 mod convergence;
+mod dependencies;
 mod disk_pressure;
 mod entry_point;
 mod fence;

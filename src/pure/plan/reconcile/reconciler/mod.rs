@@ -44,6 +44,7 @@ pub(crate) struct ServiceReconciler<'a> {
     pub(crate) job: Option<Job>,
     /// Whether up-to-date tasks wait until all outdated ones have stopped.
     pub(crate) is_recreating: bool,
+    pub(crate) cleared: depends::ClearedServices,
     ids: Ids,
     task_index: TaskIndex<'a>,
     /// Slots that may need a decision, that is, all except those whose single task runs as desired.
@@ -89,6 +90,7 @@ impl<'a> ServiceReconciler<'a> {
             rollout: service.rollout.clone(),
             job: service.job.clone(),
             is_recreating: false,
+            cleared: depends::ClearedServices::default(),
             ids: ids(state, id),
             task_index: TaskIndex::of(state.tasks_of(id)),
             unsettled: BTreeSet::new(),
