@@ -4,6 +4,8 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmr_spec::config::Payload;
+
 use crate::finding::Findings;
 use crate::node::Place;
 
@@ -25,6 +27,8 @@ pub type Files = BTreeMap<String, Content>;
 pub(crate) struct FileSet<'a> {
     files: &'a Files,
     pending_reads: RefCell<BTreeSet<String>>,
+    /// The files that were read for another purpose, which secrets and configs share.
+    provided: RefCell<BTreeMap<String, Payload>>,
 }
 
 impl<'a> FileSet<'a> {
@@ -32,7 +36,27 @@ impl<'a> FileSet<'a> {
         Self {
             files,
             pending_reads: RefCell::new(BTreeSet::new()),
+            provided: RefCell::new(BTreeMap::new()),
         }
+    }
+
+    pub(crate) fn provide(&self, files: impl IntoIterator<Item = (String, Payload)>) {
+        self.provided.borrow_mut().extend(files);
+    }
+
+    /// Returns the required file of a secret or config.
+    pub(crate) fn payload(
+        &self,
+        path: &str,
+        place: &Place,
+        key: &str,
+        findings: &Findings,
+    ) -> Option<Payload> {
+        if let Some(payload) = self.provided.borrow().get(path) {
+            return Some(payload.clone());
+        }
+        let bytes = self.file(path, place, key, findings)?;
+        Some(Payload(bytes.to_vec().into()))
     }
 
     /// Returns a required file. `place` and `key` locate the reference to it.

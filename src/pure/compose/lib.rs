@@ -20,6 +20,7 @@ mod file_set;
 mod finding;
 mod forms;
 pub mod import;
+mod indexed_services;
 mod inputs;
 mod load;
 mod merge;
@@ -45,6 +46,7 @@ pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork, StackPullPol
 pub use file_set::{Content, Files};
 pub use finding::{Finding, summarize};
 pub use forms::{Folder, is_remote_context};
+pub use indexed_services::IndexedServices;
 pub use inputs::{KeptProject, KeptVariable, release_inputs};
 pub use load::Request;
 pub use private_files::{PrivateFiles, private_files};

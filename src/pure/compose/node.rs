@@ -1,5 +1,6 @@
 //! YAML values with their source locations.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -108,6 +109,12 @@ impl Node {
         let entries = self.as_map()?;
         let entry = entries.iter().find(|entry| entry.key == key)?;
         Some(&entry.node)
+    }
+
+    /// Returns the values of a map, for looking up many keys. [`Self::get`] scans it for each.
+    pub fn by_key(&self) -> BTreeMap<&str, &Self> {
+        let entries = self.as_map().into_iter().flatten();
+        entries.map(|it| (it.key.as_str(), &it.node)).collect()
     }
 
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Self> {

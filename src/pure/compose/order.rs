@@ -1,8 +1,10 @@
 //! The order in which a stack's services are deployed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::Iter;
 
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::dependency::Dependency;
 
 /// Sorts the services that determine the node of a shared volume to the front: the volume's
 /// writers, starting with those that have placement constraints. The volume is then already bound
@@ -31,16 +33,19 @@ pub fn dependencies_first(services: &[ServiceSpec]) -> Vec<&ServiceSpec> {
         services.iter().map(|it| (it.name.as_str(), it)).collect();
     let mut sorted = Vec::new();
     for root in services {
-        let mut path = Vec::from_iter(unvisited.remove(root.name.as_str()));
-        while let Some(spec) = path.last().copied() {
-            let mut dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
+        let mut path = Vec::from_iter(unvisited.remove(root.name.as_str()).map(with_dependencies));
+        while let Some((_, dependencies)) = path.last_mut() {
             match dependencies.find_map(|it| unvisited.remove(it.service.as_str())) {
-                Some(dependency) => path.push(dependency),
-                None => sorted.extend(path.pop()),
+                Some(dependency) => path.push(with_dependencies(dependency)),
+                None => sorted.extend(path.pop().map(|(spec, _)| spec)),
             }
         }
     }
     sorted
+}
+
+fn with_dependencies(spec: &ServiceSpec) -> (&ServiceSpec, Iter<'_, Dependency>) {
+    (spec, spec.depends_on().iter())
 }
 
 #[cfg(test)]

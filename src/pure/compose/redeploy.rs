@@ -1,7 +1,7 @@
 //! Converts a deployed stack again, for a caller that has only what its release has kept. What came from
 //! other files stays as that release had it, as long as the reference to it is unchanged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::namespace::qualify;
@@ -15,7 +15,7 @@ use crate::inputs::{entries, named_items, paths_of};
 use crate::load::{self, Project, Request};
 use crate::node::{Entry, Node, Value, path};
 use crate::variables::Variables;
-use crate::{Outcome, REDACTED_VARIABLE, finish, selection, yaml};
+use crate::{IndexedServices, Outcome, REDACTED_VARIABLE, finish, selection, yaml};
 
 /// A placeholder for the inline content of a secret, which a release does not store.
 const REDACTED: &str = "(the content of this secret is not stored)";
@@ -93,9 +93,9 @@ fn convert_files(
     );
     let mut kept_files = Vec::new();
     for kind in [FileKind::Secret, FileKind::Config] {
-        for name in make_external(&mut project, &before, kind, &request.name, deployed) {
-            kept_files.push((kind, qualify(&deployed.namespace, &name)));
-        }
+        let names = make_external(&mut project, &before, kind, &request.name, deployed);
+        let names = names.iter().map(|name| qualify(&deployed.namespace, name));
+        kept_files.push((kind, Vec::from_iter(names)));
     }
     let selected = project.tree.take(selection::KEY);
     let mut stack = convert::convert(&request.name, project, file_set, findings);
@@ -112,8 +112,8 @@ fn convert_files(
             ));
         }
     }
-    for (kind, name) in kept_files {
-        if keep_file(&mut stack, kind, &name, &deployed.services) {
+    for (kind, names) in kept_files {
+        for name in keep_files(&mut stack, kind, &names, &deployed.services) {
             kept.push(format!("{} {name} keeps its deployed content", kind.word()));
         }
     }
@@ -177,13 +177,15 @@ fn keep_pairs(
     deployed: &Deployed,
     kept: &mut Vec<String>,
 ) {
+    let old_services = before.get("services").map(Node::by_key).unwrap_or_default();
+    let specs = IndexedServices::new(&deployed.services);
     let services = tree.get_mut("services").and_then(Node::as_map_mut);
     for service in services.into_iter().flatten() {
         let name = &service.key;
-        let Some(old) = before.get("services").and_then(|it| it.get(name)) else {
+        let Some(old) = old_services.get(name.as_str()) else {
             continue;
         };
-        let Some(container) = container_of(&deployed.services, stack, name) else {
+        let Some(container) = specs.container(stack, name) else {
             continue;
         };
         for files in &PAIR_FILES {
@@ -224,20 +226,6 @@ impl PairFiles {
     }
 }
 
-/// Finds the container of a service of the file, which may be part of another service's tasks.
-pub(crate) fn container_of<'a>(
-    services: &'a [ServiceSpec],
-    stack: &str,
-    name: &str,
-) -> Option<&'a ContainerSpec> {
-    let full_name = format!("{stack}_{name}");
-    if let Some(spec) = services.iter().find(|it| it.name == full_name) {
-        return Some(&spec.task_template.container_spec);
-    }
-    let mut others = services.iter().flat_map(ServiceSpec::other_containers);
-    Some(&others.find(|it| it.name == name)?.container_spec)
-}
-
 /// Returns whether both maps have `key`, with the same value.
 fn is_unchanged(new: &Node, old: &Node, key: &str) -> bool {
     let values = new.get(key).zip(old.get(key));
@@ -256,10 +244,15 @@ fn make_external(
     let section = format!("{}s", kind.word());
     let mut names = Vec::new();
     let is_comparable = deployed.variables.is_some() && !deployed.was_rolled_back;
-    let in_use = references(&deployed.services, kind);
+    let in_use = generations_in_use(&deployed.services, kind);
+    let old_definitions = before
+        .tree
+        .get(&section)
+        .map(Node::by_key)
+        .unwrap_or_default();
     let definitions = project.tree.get_mut(&section).and_then(Node::as_map_mut);
     for entry in definitions.into_iter().flatten() {
-        let old = before.tree.get(&section).and_then(|it| it.get(&entry.key));
+        let old = old_definitions.get(entry.key.as_str()).copied();
         let node = &mut entry.node;
         let name = node.get("name").and_then(Node::as_text);
         let name = name.map_or_else(|| format!("{stack}_{}", entry.key), str::to_owned);
@@ -270,9 +263,7 @@ fn make_external(
         let is_as_before = is_comparable
             && old.is_some_and(|old| yaml::write(old) == yaml::write(node))
             && value == before.contents.get(&at)
-            && in_use
-                .iter()
-                .any(|it| StackFile::generation(it, &qualified).is_some());
+            && in_use.contains_key(&qualified);
         let content = node.get("content").and_then(Node::as_text);
         // Empty content that was not edited comes from a variable that has no value here.
         let keeps_content = is_kept("content") && (is_as_before || content == Some(""));
@@ -297,38 +288,69 @@ fn make_external(
     names
 }
 
-/// Points the stack at the generation of a secret or config that its services use, which after a
-/// rollback is not the newest one. Returns whether the stack refers to it at all.
-fn keep_file(stack: &mut Stack, kind: FileKind, name: &str, deployed: &[ServiceSpec]) -> bool {
-    let mut selector_routes = stack.selector_services.iter().flat_map(|it| &it.routes);
-    let has_secret = |route: &HttpRoute| route.secrets().any(|it| it == name);
-    let is_used = (kind == FileKind::Secret && selector_routes.any(has_secret))
-        || references(&stack.services, kind)
-            .iter()
-            .any(|it| it == name);
-    let mut in_use = references(deployed, kind).into_iter();
-    let current = in_use.find(|it| StackFile::generation(it, name).is_some());
-    let current = current.unwrap_or_else(|| name.to_owned());
+/// The object that a secret or config of the files stands for.
+struct KeptFile {
+    name: String,
+    id: Option<FileId>,
+}
+
+/// Points the stack at the generations of secrets or configs that its services use, which after a
+/// rollback are not the newest ones. Returns those of `names` that the stack refers to at all.
+fn keep_files<'a>(
+    stack: &mut Stack,
+    kind: FileKind,
+    names: &'a [String],
+    deployed: &[ServiceSpec],
+) -> Vec<&'a String> {
+    let mut used = BTreeSet::from_iter(references(&stack.services, kind));
+    if kind == FileKind::Secret {
+        let routes = stack.selector_services.iter().flat_map(|it| &it.routes);
+        used.extend(routes.flat_map(HttpRoute::secrets).map(str::to_owned));
+    }
+    let in_use = generations_in_use(deployed, kind);
     // A rotation skips jobs, so they may still have the version that it has replaced.
     let services = deployed.iter().filter(|spec| !spec.mode.is_job());
-    let mut mounted = services.flat_map(ServiceSpec::files);
-    let id = mounted
-        .find(|it| it.kind == kind && it.name == current)
-        .map(|it| it.id);
-    rename(stack, kind, name, &current, id);
+    let mut ids = BTreeMap::new();
+    for file in services
+        .flat_map(ServiceSpec::files)
+        .filter(|it| it.kind == kind)
+    {
+        ids.entry(file.name).or_insert(file.id);
+    }
+    let mut kept = BTreeMap::new();
+    for base in names {
+        let name = in_use.get(base).unwrap_or(base).clone();
+        let id = ids.get(&name).copied();
+        kept.insert(base.as_str(), KeptFile { name, id });
+    }
+    rename_all(stack, kind, &kept);
     let files = match kind {
         FileKind::Secret => &mut stack.secrets,
         FileKind::Config => &mut stack.configs,
     };
-    if is_used && id.is_none() {
+    files.retain_mut(|file| match kept.get(file.name.as_str()) {
         // The deployment looks up its ID.
-        for file in files.iter_mut().filter(|it| it.name == name) {
-            file.name.clone_from(&current);
+        Some(KeptFile { name, id: None }) if used.contains(&file.name) => {
+            file.name.clone_from(name);
+            true
         }
-    } else {
-        files.retain(|it| it.name != name);
+        Some(_) => false,
+        None => true,
+    });
+    names.iter().filter(|name| used.contains(*name)).collect()
+}
+
+/// Returns the first generation that services refer to of each secret or config, by the name in the files.
+fn generations_in_use(services: &[ServiceSpec], kind: FileKind) -> BTreeMap<String, String> {
+    let mut in_use = BTreeMap::new();
+    for name in references(services, kind) {
+        for base in StackFile::bases(&name) {
+            in_use
+                .entry(base.to_owned())
+                .or_insert_with(|| name.clone());
+        }
     }
-    is_used
+    in_use
 }
 
 /// Returns the names of the secrets or configs that services refer to.
@@ -353,8 +375,11 @@ fn references(services: &[ServiceSpec], kind: FileKind) -> Vec<String> {
     names
 }
 
-fn rename(stack: &mut Stack, kind: FileKind, from: &str, to: &str, id: Option<FileId>) {
-    let of_route = |name: &str| (kind == FileKind::Secret && name == from).then(|| to.to_owned());
+fn rename_all(stack: &mut Stack, kind: FileKind, kept: &BTreeMap<&str, KeptFile>) {
+    let of_route = |name: &str| {
+        let file = kept.get(name).filter(|_| kind == FileKind::Secret)?;
+        Some(file.name.clone())
+    };
     for route in stack
         .selector_services
         .iter_mut()
@@ -365,17 +390,22 @@ fn rename(stack: &mut Stack, kind: FileKind, from: &str, to: &str, id: Option<Fi
     for spec in &mut stack.services {
         spec.rename_route_secrets(of_route);
         for reference in spec.value_refs_mut() {
-            if reference.kind == kind && reference.name == from {
-                to.clone_into(&mut reference.name);
+            if reference.kind == kind
+                && let Some(file) = kept.get(reference.name.as_str())
+            {
+                reference.name.clone_from(&file.name);
             }
         }
         for (_, reference) in spec
             .container_specs_mut()
             .flat_map(|it| it.written_files_mut())
         {
-            if kind.name_in(reference) == Some(from) {
-                kind.set_name(reference, to);
-                kind.set_id(reference, &id.map(|it| it.to_string()).unwrap_or_default());
+            if let Some(file) = kind.name_in(reference).and_then(|name| kept.get(name)) {
+                kind.set_name(reference, &file.name);
+                kind.set_id(
+                    reference,
+                    &file.id.map(|it| it.to_string()).unwrap_or_default(),
+                );
             }
         }
     }
@@ -412,6 +442,11 @@ secrets:
   key: {file: key.txt}
   unused: {file: unused.txt}
 ";
+
+    fn rename(stack: &mut Stack, kind: FileKind, from: &str, to: &str, id: Option<FileId>) {
+        let name = to.to_owned();
+        rename_all(stack, kind, &[(from, KeptFile { name, id })].into());
+    }
 
     fn request() -> Request {
         Request {

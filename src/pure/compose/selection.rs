@@ -4,7 +4,7 @@
 //! does each of those. The release keeps the names as one more Compose file, because its other files
 //! describe only those services. The web UI deploys it again with the same selection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::dependency::Condition;
@@ -30,16 +30,17 @@ impl Stack {
         for name in names {
             pending.push(self.service_of(name)?);
         }
+        let deployed = BTreeSet::from_iter(deployed.iter().map(|spec| &spec.name));
+        let by_name = BTreeMap::from_iter(self.services.iter().map(|spec| (&spec.name, spec)));
         let mut selected = BTreeSet::new();
         while let Some(spec) = pending.pop() {
             if !selected.insert(spec.name.clone()) {
                 continue;
             }
             for dependency in spec.depends_on() {
-                let is_it = |other: &&ServiceSpec| other.name == dependency.service;
-                let is_deployed = deployed.iter().any(|other| is_it(&other));
+                let is_deployed = deployed.contains(&dependency.service);
                 if dependency.condition == Condition::Completed || !is_deployed {
-                    pending.extend(self.services.iter().find(is_it));
+                    pending.extend(by_name.get(&dependency.service).copied());
                 }
             }
         }

@@ -12,7 +12,10 @@ use swarmr_spec::{ServiceSpec, image};
 
 use super::images::STACK_REMEDY;
 use super::lookups::Unresolved;
-use super::{ChangeLog, DeployError, DeployMode, DeployOptions, RESOLVE_DEADLINE, ResolvePolicy};
+use super::{
+    ChangeLog, DeployError, DeployMode, DeployOptions, RESOLVE_DEADLINE, ResolvePolicy,
+    specs_by_name,
+};
 use crate::{ClientError, api};
 
 /// The references that must not be resolved, each with its platforms.
@@ -33,12 +36,14 @@ impl BuiltImages {
         // Found first, because `deployed_image` needs the names that are about to be replaced.
         let mut references = BTreeMap::new();
         let mut digests = BTreeMap::new();
+        let image_users = stack.image_users();
+        let existing = specs_by_name(existing);
         for build in &stack.builds {
-            if !stack.uses_image(&build.image) {
+            let Some(users) = image_users.get(&image::familiar(&build.image)) else {
                 continue;
-            }
+            };
             let service = &build.service;
-            let deployed = deployed_image(stack, build, existing);
+            let deployed = deployed_image(stack, build, users, &existing);
             let policy = stack.pull_policy(&build.image);
             let may_pull = build.is_named
                 && !matches!(
@@ -223,7 +228,8 @@ async fn resolve(
 fn deployed_image(
     stack: &Stack,
     build: &StackBuild,
-    existing: &[Service],
+    users: &[&ServiceSpec],
+    existing: &BTreeMap<&str, &ServiceSpec>,
 ) -> Option<DeployedImage> {
     let last_part = |reference: &str| {
         let name = image::familiar(reference);
@@ -240,10 +246,10 @@ fn deployed_image(
         let mut identical = stack.builds.iter().filter(|it| it.options == build.options);
         reference.contains('@') && identical.any(has_name_of)
     };
-    let users = stack.services.iter();
+    let users = users.iter();
     let mut users = users.filter(|spec| spec.images().any(|image| names(image, &build.image)));
     users.find_map(|spec| {
-        let deployed = &existing.iter().find(|it| it.spec.name == spec.name)?.spec;
+        let deployed = existing.get(spec.name.as_str())?;
         Some(DeployedImage {
             reference: deployed.images().find(is_earlier_build)?.to_owned(),
             platforms: deployed.task_template.placement().platforms,

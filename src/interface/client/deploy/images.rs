@@ -11,7 +11,7 @@ use swarmr_spec::{ServiceSpec, image};
 
 use super::builds::BuiltImages;
 use super::lookups::{Answers, Lookups, Unresolved};
-use super::{ChangeLog, DeployError, DeployOptions};
+use super::{ChangeLog, DeployError, DeployOptions, specs_by_name};
 use crate::Client;
 
 pub(super) const STACK_REMEDY: &str = "keep the deployed images with --resolve-image changed, or with \"pull_policy: missing\" in the Compose file";
@@ -170,12 +170,14 @@ pub(super) async fn pin_all(
     let notify = |text: &str| change_log.say(text);
     let mut lookups = Lookups::default();
     let mut selections = Vec::new();
+    let by_name = specs_by_name(existing);
+    let deployed = |spec: &ServiceSpec| by_name.get(spec.name.as_str()).copied();
     for (index, spec) in services.iter().enumerate() {
         let client = match options.logins.get(index).and_then(Option::as_ref) {
             Some(login) => options.client.with_login(login),
             None => options.client.clone(),
         };
-        let mut selected = options.resolve.select(spec, deployed(existing, spec));
+        let mut selected = options.resolve.select(spec, deployed(spec));
         selected.retain(|reference| !built.contains(reference));
         for reference in &selected {
             lookups.add(reference, spec, &client);
@@ -198,7 +200,7 @@ pub(super) async fn pin_all(
         let is_explicit = written.as_ref().is_some_and(|it| !it.platforms.is_empty());
         // If the image is unchanged, do not add platforms: that alone would count as an update, and
         // would run a job again.
-        let is_unchanged = deployed(existing, spec).is_some_and(|previous| {
+        let is_unchanged = deployed(spec).is_some_and(|previous| {
             let previous = &previous.task_template;
             previous.container_spec.image == spec.task_template.container_spec.image
                 && previous.placement().platforms.is_empty()
@@ -209,11 +211,6 @@ pub(super) async fn pin_all(
         built.constrain(spec, change_log);
     }
     Ok(())
-}
-
-fn deployed<'a>(existing: &'a [Service], spec: &ServiceSpec) -> Option<&'a ServiceSpec> {
-    let mut specs = existing.iter().map(|service| &*service.spec);
-    specs.find(|it| it.name == spec.name)
 }
 
 impl ResolvePolicy {

@@ -18,6 +18,8 @@ mod remove;
 mod services;
 mod traefik;
 
+use std::collections::BTreeMap;
+
 pub use self::builds::pin_built;
 pub use self::change::{ChangeLog, DeployMode, Reporter};
 pub use self::error::{DeployError, RollbackError};
@@ -31,7 +33,8 @@ pub use self::services::{DeployedService, place as deploy_service};
 use swarmr_api_types::Service;
 pub use swarmr_compose::references::files_of;
 use swarmr_compose::{NAMESPACE, Stack};
-pub use swarmr_state::objects::migration::{defaults_to_job, runs_once};
+use swarmr_spec::ServiceSpec;
+pub use swarmr_state::objects::migration::{Awaited, defaults_to_job, runs_once};
 
 use self::builds::BuiltImages;
 use crate::{Client, ClientError, api, filters};
@@ -78,10 +81,16 @@ async fn prepare(
     Ok(existing)
 }
 
+fn specs_by_name(services: &[Service]) -> BTreeMap<&str, &ServiceSpec> {
+    let specs = services.iter().map(|service| &*service.spec);
+    specs.map(|spec| (spec.name.as_str(), spec)).collect()
+}
+
 /// Refuses to run a service twice, on its own and as a container of another.
 fn check_joined_services(stack: &Stack, existing: &[Service]) -> Result<(), DeployError> {
     let names = existing.iter().map(|service| &service.spec.name);
-    for name in names.filter(|name| !stack.defines(name)) {
+    let defined = stack.defined_services();
+    for name in names.filter(|name| !defined.contains(name.as_str())) {
         if let Some(owner) = joined_service(stack, name) {
             return Err(DeployError::Joined {
                 service: name.clone(),

@@ -18,6 +18,7 @@ use swarmr_spec::release::{MAX_INPUT_BYTES, MAX_SOURCE_BYTES, ReleaseSource};
 use super::change::Verb;
 use super::{
     ChangeLog, DeployError, DeployMode, DeployOptions, RollbackError, images, networks, prepare,
+    specs_by_name,
 };
 use crate::{Client, ClientError};
 
@@ -333,13 +334,14 @@ impl Plan {
 
 /// Returns the unselected services that have a volume or a path in common with a new one.
 fn sharing_services(stack: &Stack, existing: &[Service]) -> Vec<String> {
-    let is_new = |spec: &&ServiceSpec| existing.iter().all(|it| it.spec.name != spec.name);
+    let existing = specs_by_name(existing);
+    let is_new = |spec: &&ServiceSpec| !existing.contains_key(spec.name.as_str());
     let mounts = stack
         .services
         .iter()
         .filter(is_new)
         .flat_map(ServiceSpec::mounts);
-    let sources = Vec::from_iter(
+    let sources = BTreeSet::from_iter(
         mounts
             .map(|mount| &mount.source)
             .filter(|it| !it.is_empty()),

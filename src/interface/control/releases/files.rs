@@ -3,7 +3,6 @@
 //! instead, which running tasks receive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::StackFile;
@@ -47,7 +46,13 @@ impl Planner<'_> {
         if entries.is_empty() {
             return Ok(references);
         }
-        let stored = S::newest(self.state);
+        let newest = S::newest(self.state);
+        let mut stored: BTreeMap<&str, Vec<&File<S>>> = BTreeMap::new();
+        for file in &newest {
+            for base in StackFile::bases(file.spec.name()) {
+                stored.entry(base).or_default().push(file);
+            }
+        }
         let followed = followed_files(services, S::FILE_KIND);
         let used = self
             .state
@@ -104,15 +109,17 @@ impl Planner<'_> {
         self.has_label(file.spec.labels()) && !is_rotated
     }
 
+    /// `stored` has the objects by the names of which they are generations.
     fn generations<'f, S: FileObject>(
         &self,
-        stored: &'f [Arc<File<S>>],
+        stored: &BTreeMap<&str, Vec<&'f File<S>>>,
         name: &str,
         used: &BTreeSet<String>,
     ) -> Option<Generations<'f, S>> {
         let numbered = stored
+            .get(name)?
             .iter()
-            .filter_map(|it| Some((StackFile::generation(it.spec.name(), name)?, &**it)));
+            .filter_map(|it| Some((StackFile::generation(it.spec.name(), name)?, *it)));
         let all: BTreeMap<u64, &File<S>> = numbered.collect();
         let in_use = all
             .values()

@@ -3,7 +3,7 @@
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::{OnRollback, ServiceKind};
-use swarmr_state::objects::migration::{defaults_to_job, is_awaited, runs_once};
+use swarmr_state::objects::migration::{Awaited, defaults_to_job};
 
 use super::Planner;
 
@@ -12,16 +12,16 @@ const ASSET_NAMES: [&str; 6] = ["assets", "dist", "html", "public", "static", "s
 
 impl Planner<'_> {
     pub(super) fn declare_kinds(&mut self, specs: &mut [ServiceSpec]) {
+        let awaited = Awaited::by(specs.iter());
         for index in 0..specs.len() {
             self.keep_finished(&mut specs[index]);
             let spec = &specs[index];
-            if defaults_to_job(spec) && !is_awaited(spec, specs.iter()) && !self.stays_server(spec)
-            {
+            if defaults_to_job(spec) && !awaited.contains(spec) && !self.stays_server(spec) {
                 specs[index].swarmr.get_or_insert_default().kind = Some(ServiceKind::Job);
             }
             let spec = &specs[index];
             if spec.on_rollback().is_none()
-                && runs_once(spec, specs.iter())
+                && awaited.runs_once(spec)
                 && generates_files(spec, specs)
             {
                 specs[index].swarmr.get_or_insert_default().on_rollback = Some(OnRollback::Run);

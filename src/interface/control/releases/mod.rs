@@ -226,22 +226,17 @@ impl<'a> Planner<'a> {
 
     fn plan_restore(&mut self, target: &Release) -> Result<(), RequestError> {
         let mut specs = wire::specs(self.state, target);
-        let newest = self.state.newest_release(self.stack).into_iter();
-        for released in newest.flat_map(|it| &it.services) {
+        let newest = self.state.newest_release(self.stack);
+        for spec in &mut specs.services {
             // A service that was scaled since the newest release keeps its replicas.
-            if let Some(service) = self.state.service(released.id)
-                && let Some(spec) = specs
-                    .services
-                    .iter_mut()
-                    .find(|it| it.name == service.name())
+            if let Some(released) = newest.and_then(|it| it.service(&spec.name))
+                && let Some(service) = self.state.service(released.id)
                 && let (Mode::Replicated(current), Mode::Replicated(restored)) =
                     (&service.spec.mode, &mut spec.mode)
                 && service.spec.mode != released.spec.mode
             {
                 restored.replicas = current.replicas;
             }
-        }
-        for spec in &mut specs.services {
             spec.task_template
                 .networks
                 .sort_by(|left, right| left.target.cmp(&right.target));

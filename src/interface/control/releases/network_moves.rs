@@ -1,9 +1,11 @@
 //! Keeps services connected while a release moves them to another network.
 
+use std::collections::BTreeSet;
+
 use swarmr_spec::service::NetworkAttachmentConfig;
 use swarmr_spec::{NetworkSpec, ServiceSpec};
 use swarmr_state::Op;
-use swarmr_state::objects::migration::runs_once;
+use swarmr_state::objects::migration::Awaited;
 
 use super::Planner;
 
@@ -12,7 +14,14 @@ impl Planner<'_> {
     /// The database therefore stays on their network too, until the next deployment.
     pub(super) fn bridge_network_moves(&mut self, specs: &mut [ServiceSpec]) {
         let moved = self.moved_services(specs);
+        let awaited = Awaited::by(specs.iter());
+        let jobs = specs.iter().filter(|it| awaited.runs_once(it));
+        let jobs = BTreeSet::from_iter(jobs.map(|it| it.name.clone()));
         for &(client, ref old) in &moved {
+            let dependencies = specs[client].depends_on();
+            if !dependencies.iter().any(|it| jobs.contains(&it.service)) {
+                continue;
+            }
             for &(server, ref servers_old) in moved.iter().filter(|(server, _)| *server != client) {
                 let new = &self.named_networks(&specs[server]);
                 let is_cut_off = shared(new, old).is_none()
@@ -20,16 +29,6 @@ impl Planner<'_> {
                 let Some(link) = shared(servers_old, old).filter(|_| is_cut_off) else {
                     continue;
                 };
-                let dependencies = specs[client].extension().depends_on;
-                let awaits_migration = specs.iter().any(|it| {
-                    dependencies
-                        .iter()
-                        .any(|dependency| dependency.service == it.name)
-                        && runs_once(it, specs.iter())
-                });
-                if !awaits_migration {
-                    continue;
-                }
                 let [client_name, server_name, network] =
                     [&specs[client].name, &specs[server].name, &link.target];
                 if self.may_stay_on(network, specs) {

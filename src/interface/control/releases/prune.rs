@@ -33,6 +33,10 @@ fn common_data<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Option<&'a str> {
     Some(&common.source)
 }
 
+fn names_of(specs: &[ServiceSpec]) -> BTreeSet<&str> {
+    specs.iter().map(|it| it.name.as_str()).collect()
+}
+
 impl Planner<'_> {
     /// Refuses to start a renamed service beside its predecessor. Lock files with a process ID do not
     /// work across containers, so two databases would both start, and corrupt their files.
@@ -43,8 +47,9 @@ impl Planner<'_> {
     ) -> Result<(), RequestError> {
         let state = self.state;
         let keeps_running = |spec: &ServiceSpec| !spec.mode.is_job() && spec.replicas() != Some(0);
+        let names = names_of(specs);
         let left_out = state.stack_services(self.stack).filter(|old| {
-            specs.iter().all(|spec| spec.name != old.name())
+            !names.contains(old.name())
                 && (!self.options.prune || self.disabled.contains(old.name()))
                 && !sharing.contains(old.name())
                 && keeps_running(&old.spec)
@@ -76,15 +81,12 @@ impl Planner<'_> {
     /// Removes the stack's selector services, network policies and services with `prefix` that `specs` lacks.
     pub(super) fn prune_specs(&mut self, specs: &ReleaseSpecs, prefix: &str) {
         let state = self.state;
-        let is_service = |name: &str| {
-            specs
-                .services
-                .iter()
-                .any(|it| it.name.eq_ignore_ascii_case(name))
-        };
+        let names = names_of(&specs.services);
+        let lower_case = BTreeSet::from_iter(names.iter().map(|it| it.to_ascii_lowercase()));
+        let is_service = |name: &str| lower_case.contains(&name.to_ascii_lowercase());
         let obsolete = state
             .services()
-            .filter(|it| self.is_obsolete(it, specs) && it.name().starts_with(prefix));
+            .filter(|it| self.is_obsolete(it, &names) && it.name().starts_with(prefix));
         let obsolete: BTreeMap<&str, &Service> = obsolete.map(|it| (it.name(), &**it)).collect();
         for (name, service) in obsolete {
             let is_urgent = is_service(name)
@@ -131,10 +133,11 @@ impl Planner<'_> {
         }
     }
 
-    fn is_obsolete(&self, service: &Service, specs: &ReleaseSpecs) -> bool {
+    /// `names` are those of the release's services.
+    fn is_obsolete(&self, service: &Service, names: &BTreeSet<&str>) -> bool {
         self.has_label(&service.spec.labels)
             && !self.disabled.contains(service.name())
-            && specs.services.iter().all(|it| it.name != service.name())
+            && !names.contains(service.name())
     }
 
     /// Returns whether an obsolete service holds something that the release's other objects may need.
@@ -179,8 +182,9 @@ impl Planner<'_> {
             .iter()
             .filter_map(|it| Some(it.written_service()?.0))
             .collect();
+        let names = names_of(&specs.services);
         for service in state.services() {
-            if self.is_obsolete(service, specs) {
+            if self.is_obsolete(service, &names) {
                 continue;
             }
             used.extend(files_of(&service.spec));
@@ -248,10 +252,9 @@ impl Planner<'_> {
         }
         for file in S::newest(self.state) {
             let name = file.spec.name();
-            let is_entry = |entry: &String| StackFile::generation(name, entry).is_some();
             if file.spec.labels().contains_key(SHIPPED_LABEL)
                 && self.is_disposable(&file)
-                && !entries.keys().any(is_entry)
+                && !StackFile::bases(name).any(|base| entries.contains_key(base))
             {
                 let id: FileId = file.id.into();
                 self.old_generations.insert(id, name.to_owned());

@@ -11,11 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_api_types::service::final_tasks;
 use swarmr_spec::extension::OnRollback;
-use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::judge::convergence::{Convergence, Phase};
-use swarmr_state::objects::migration::{can_complete, is_awaited, runs_once};
+use swarmr_state::objects::migration::{Awaited, can_complete, runs_once};
 use swarmr_state::objects::release::Release;
 use swarmr_state::objects::release_progress::Baseline;
 use swarmr_state::{Op, Service};
@@ -36,7 +35,7 @@ pub(super) struct Run {
 /// The services that the plan has changed so far.
 #[derive(Debug, Default)]
 pub(super) struct Changes<'a> {
-    awaited: BTreeSet<&'a str>,
+    awaited: Awaited,
     /// Those that get new tasks.
     replaced: BTreeSet<&'a str>,
     /// Those and all that depend on them.
@@ -44,11 +43,9 @@ pub(super) struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    pub(super) fn new(specs: &'a [ServiceSpec]) -> Self {
-        let dependencies = specs.iter().flat_map(ServiceSpec::depends_on);
-        let awaited = dependencies.filter(|it| it.condition == Condition::Completed);
+    pub(super) fn new(awaited: Awaited) -> Self {
         Self {
-            awaited: awaited.map(|it| it.service.as_str()).collect(),
+            awaited,
             ..Self::default()
         }
     }
@@ -66,13 +63,16 @@ impl<'a> Changes<'a> {
 }
 
 impl Planner<'_> {
+    /// Returns the jobs that `specs` await, or the services that this deployment leaves alone.
+    pub(super) fn awaited_by(&self, specs: &[ServiceSpec]) -> Awaited {
+        let services = self.state.stack_services(self.stack).map(|it| &*it.spec);
+        let untouched = services.filter(|it| self.disabled.contains(&it.name));
+        Awaited::by(specs.iter().chain(untouched))
+    }
+
     pub(super) fn run_of(&self, spec: &ServiceSpec, changes: &Changes<'_>) -> Run {
         let stored = self.state.service_named(&spec.name).map(|it| &**it);
-        // Those that this deployment leaves alone may await it too.
-        let untouched = stored.into_iter().flat_map(|it| self.state.dependents(it));
-        let untouched = untouched.filter(|it| self.disabled.contains(&it.name));
-        let is_awaited =
-            changes.awaited.contains(spec.name.as_str()) || is_awaited(spec, untouched);
+        let is_awaited = changes.awaited.contains(spec);
         let is_job = (is_awaited && can_complete(spec)) || runs_once(spec, std::iter::empty());
         let reruns = is_job && is_awaited && self.target.is_none();
         let followed = spec.depends_on().iter().find(|it| {

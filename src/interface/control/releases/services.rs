@@ -33,7 +33,7 @@ impl Planner<'_> {
         let mut ids: BTreeMap<&str, ServiceId> =
             specs.iter().map(|it| it.name.as_str()).zip(ids).collect();
         // In this order, reversing a dependency passes through no cycle.
-        let mut changes = Changes::new(specs);
+        let mut changes = Changes::new(self.awaited_by(specs));
         let mut servers = Vec::new();
         for spec in dependencies_first(specs) {
             let login = logins.get(&spec.name).cloned();

@@ -117,8 +117,20 @@ impl Separation<'_> {
         }
         self.check_services(tree, &hosts, &decided);
         self.check_configs(tree, &decided);
+        // A service of this environment alone may extend one of production.
+        let shared: BTreeSet<&str> = entries(&self.production.tree, "services")
+            .iter()
+            .flat_map(|service| items(&service.node, "env_file"))
+            .filter_map(|file| text(file, "path"))
+            .collect();
         for service in entries_mut(tree, "services") {
-            self.add_own_env_files(&mut service.node, variables, &hosts, &mut inherited);
+            self.add_own_env_files(
+                &mut service.node,
+                &shared,
+                variables,
+                &hosts,
+                &mut inherited,
+            );
         }
         let of_secrets = entries(tree, "secrets")
             .iter()
@@ -257,6 +269,7 @@ impl Separation<'_> {
     fn add_own_env_files(
         &self,
         service: &mut Node,
+        shared: &BTreeSet<&str>,
         variables: &Variables,
         hosts: &StackHosts,
         inherited: &mut BTreeMap<String, Pairs>,
@@ -266,17 +279,11 @@ impl Separation<'_> {
         let Some(files) = items_mut(service, "env_file") else {
             return;
         };
-        // A service of this environment alone may extend one of production.
-        let shared = entries(&self.production.tree, "services").iter();
-        let shared: Vec<&str> = shared
-            .flat_map(|service| items(&service.node, "env_file"))
-            .filter_map(|file| text(file, "path"))
-            .collect();
         // The last file wins.
         for index in (0..files.len()).rev() {
             let file = text(&files[index], "path").unwrap_or_default().to_owned();
             let pairs = self.pairs(&file, variables);
-            if !self.is_own(&files[index]) && shared.contains(&file.as_str()) {
+            if !self.is_own(&files[index]) && shared.contains(file.as_str()) {
                 let mut same = self.pairs(&file, &self.production.variables);
                 if let Some(own) = self.counterpart(&file) {
                     for (name, value) in self.pairs(&own, variables) {

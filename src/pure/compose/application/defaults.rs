@@ -1,6 +1,6 @@
 //! Settings that a Compose file for one host has no reason to contain.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Application, entries, entries_mut, is_true, items, map, set_default, set_text, text};
 use crate::finding::Findings;
@@ -15,9 +15,14 @@ impl Application {
         request: &Request,
         findings: &Findings,
     ) {
+        let uses = volume_uses(tree);
         let shared: BTreeSet<String> = entries(tree, "volumes")
             .iter()
-            .filter(|volume| is_plain(&volume.node) && would_be_split(tree, &volume.key))
+            .filter(|volume| is_plain(&volume.node))
+            .filter(|volume| {
+                uses.get(volume.key.as_str())
+                    .is_some_and(|it| would_be_split(it))
+            })
             .filter(|volume| !self.is_deployed_unpinned(volume, request))
             .map(|volume| volume.key.clone())
             .collect();
@@ -54,18 +59,36 @@ fn is_plain(volume: &Node) -> bool {
         && nested(volume, "labels", "io.swarmr.pin").is_none()
 }
 
-/// Returns whether replicas write to a volume, and nothing else decides where it is.
-fn would_be_split(tree: &Node, volume: &str) -> bool {
-    let mut writers = Vec::new();
+/// A service, and one of its mounts.
+struct VolumeUse<'a> {
+    service: &'a Node,
+    mount: &'a Node,
+}
+
+/// Returns the mounts by their sources.
+fn volume_uses(tree: &Node) -> BTreeMap<&str, Vec<VolumeUse<'_>>> {
+    let mut uses: BTreeMap<&str, Vec<VolumeUse<'_>>> = BTreeMap::new();
     for service in entries(tree, "services").iter().map(|entry| &entry.node) {
-        let mounts = items(service, "volumes").iter();
-        for mount in mounts.filter(|mount| text(mount, "source") == Some(volume)) {
-            if nested(mount, "x-swarmr", "pin").is_some() || must_spread(service) {
-                return false;
+        for mount in items(service, "volumes") {
+            if let Some(source) = text(mount, "source") {
+                uses.entry(source)
+                    .or_default()
+                    .push(VolumeUse { service, mount });
             }
-            if !is_true(mount, "read_only") && mode(service) == "replicated" {
-                writers.push(replicas(service));
-            }
+        }
+    }
+    uses
+}
+
+/// Returns whether replicas write to a volume, and nothing else decides where it is.
+fn would_be_split(uses: &[VolumeUse<'_>]) -> bool {
+    let mut writers = Vec::new();
+    for VolumeUse { service, mount } in uses {
+        if nested(mount, "x-swarmr", "pin").is_some() || must_spread(service) {
+            return false;
+        }
+        if !is_true(mount, "read_only") && mode(service) == "replicated" {
+            writers.push(replicas(service));
         }
     }
     !writers.contains(&1) && writers.iter().any(|count| *count > 1)

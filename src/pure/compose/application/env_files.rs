@@ -1,8 +1,8 @@
 //! Notices that a checkout lacks an optional env file that the deployed release had.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::ReleaseSource;
 
 use super::mounts::relative;
@@ -13,8 +13,7 @@ use crate::file_set::{FileSet, Files};
 use crate::finding::Findings;
 use crate::load::{self, Request};
 use crate::node::Node;
-use crate::redeploy::container_of;
-use crate::{Outcome, finish, yaml};
+use crate::{IndexedServices, Outcome, finish, yaml};
 
 /// Marks the optional env files that have content as required, so that the release records them.
 pub(super) fn require_present(tree: &mut Node, file_set: &FileSet<'_>) {
@@ -45,6 +44,10 @@ impl Application {
             let mut lost: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
             let ignored = Findings::default();
             let project = load::load(request, file_set, &ignored);
+            let services = LazyCell::new(|| IndexedServices::new(&stack.services));
+            let recorded = LazyCell::new(|| recorded_files(previous));
+            let written = LazyCell::new(|| written_words(previous));
+            let may_set = |name: &str| previous.files.is_empty() || written.contains(name);
             for service in entries(&project.tree, "services") {
                 let paths = items(&service.node, "env_file")
                     .iter()
@@ -55,11 +58,11 @@ impl Application {
                     continue;
                 };
                 let old = variables(&self.deployed, &request.name, &service.key);
-                let new = variables(&stack.services, &request.name, &service.key);
-                let recorded = recorded_files(previous, &service.key);
-                let was_read = missing
-                    .iter()
-                    .find(|path| self.is_among(&relative(path, directory), &recorded));
+                let new = variables(&services, &request.name, &service.key);
+                let recorded = recorded.get(&service.key);
+                let was_read = missing.iter().find(|path| {
+                    recorded.is_some_and(|it| self.is_among(&relative(path, directory), it))
+                });
                 for (name, value) in old {
                     let is_lost = if was_read.is_some() {
                         new.get(name) != Some(&value)
@@ -69,7 +72,7 @@ impl Application {
                         !new.contains_key(name)
                             && (present.is_empty() || previous.directory != *directory)
                     };
-                    if is_lost && !may_set(previous, name) {
+                    if is_lost && !may_set(name) {
                         let shown = relative(was_read.unwrap_or(first_missing), directory);
                         lost.entry(shown).or_default().insert(name.to_owned());
                     }
@@ -90,42 +93,49 @@ fn is_optional(file: &Node) -> bool {
     text(file, "required").and_then(boolean) == Some(false)
 }
 
-/// Returns the env files that a release's generated file requires for a service, as relative paths.
-fn recorded_files(source: &ReleaseSource, service: &str) -> BTreeSet<String> {
+/// Returns the env files that a release's generated file requires for each service, as relative paths.
+fn recorded_files(source: &ReleaseSource) -> BTreeMap<String, BTreeSet<String>> {
     let generated = source.files.iter().filter(|it| it.path == GENERATED_FILE);
     let documents = Vec::from_iter(generated.flat_map(|file| {
         yaml::documents(&file.path, file.content.as_bytes(), &Findings::default())
             .unwrap_or_default()
     }));
-    documents
-        .iter()
-        .filter_map(|document| document.get("services")?.get(service))
-        .flat_map(|service| items(service, "env_file"))
-        .filter(|file| !is_optional(file))
-        .filter_map(|file| text(file, "path"))
-        .map(|path| relative(&path.replace("$$", "$"), &source.directory))
-        .collect()
+    let mut recorded: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for service in documents.iter().flat_map(|it| entries(it, "services")) {
+        let paths = items(&service.node, "env_file")
+            .iter()
+            .filter(|file| !is_optional(file))
+            .filter_map(|file| text(file, "path"))
+            .map(|path| relative(&path.replace("$$", "$"), &source.directory));
+        recorded
+            .entry(service.key.clone())
+            .or_default()
+            .extend(paths);
+    }
+    recorded
 }
 
 fn variables<'a>(
-    services: &'a [ServiceSpec],
+    services: &'a IndexedServices<'_>,
     stack: &str,
     service: &str,
 ) -> BTreeMap<&'a str, &'a str> {
-    container_of(services, stack, service)
+    services
+        .container(stack, service)
         .into_iter()
         .flat_map(|container| &container.env)
         .filter_map(|pair| pair.split_once('='))
         .collect()
 }
 
-/// Returns whether a release's Compose files are unknown, or name a variable outside an interpolation.
-fn may_set(source: &ReleaseSource, name: &str) -> bool {
-    source.files.is_empty()
-        || source.files.iter().any(|file| {
-            file.content
-                .replace("${", "$")
-                .split(|char: char| !char.is_alphanumeric() && !"$_.-".contains(char))
-                .any(|word| word == name)
-        })
+/// Returns the words of a release's Compose files. They have each variable that those name outside an
+/// interpolation.
+fn written_words(source: &ReleaseSource) -> BTreeSet<String> {
+    let mut words = BTreeSet::new();
+    for file in &source.files {
+        let content = file.content.replace("${", "$");
+        let split = content.split(|char: char| !char.is_alphanumeric() && !"$_.-".contains(char));
+        words.extend(split.map(str::to_owned));
+    }
+    words
 }

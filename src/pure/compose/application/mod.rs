@@ -16,12 +16,11 @@ mod unsupported;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 
 pub use self::access::is_credential_name;
 pub use self::environment::Environment;
-pub use self::mounts::{DataDirectory, LocalFile, LocalPath};
+pub use self::mounts::{DataDirectory, LocalFile, LocalPath, LocalPaths};
 use crate::convert::{self, Stack};
 use crate::fields::boolean;
 use crate::file_set::Files;
@@ -29,8 +28,7 @@ use crate::finding::Findings;
 use crate::inputs::{entries, kept_inputs};
 use crate::load::{self, Request};
 use crate::node::{Entry, Node, Place, Value};
-use crate::references::files_of;
-use crate::{Outcome, StackFile, finish, release, variables, yaml};
+use crate::{IndexedServices, Outcome, finish, release, variables, yaml};
 
 /// The name of the file that a release keeps the changes in.
 pub const GENERATED_FILE: &str = "swarmr.generated.yaml";
@@ -38,10 +36,9 @@ pub const GENERATED_FILE: &str = "swarmr.generated.yaml";
 /// What the changes depend on, besides the Compose files.
 #[derive(Debug)]
 pub struct Application {
-    /// Describes a path on the client. Its second argument is the project's directory.
-    pub inspect: fn(&str, &str) -> LocalPath,
+    pub local_paths: LocalPaths,
     /// The stack's present services.
-    pub deployed: Vec<ServiceSpec>,
+    pub deployed: IndexedServices<'static>,
     pub environment: Option<Environment>,
     /// The names of the cluster's volumes. A data directory whose volume is among them is not refused.
     pub existing_volumes: BTreeSet<String>,
@@ -52,16 +49,15 @@ pub struct Application {
 }
 
 impl Application {
+    fn inspect(&self, path: &str, request: &Request) -> LocalPath {
+        self.local_paths.inspect(path, &request.folder.path)
+    }
+
     /// The files of secrets are rarely in Git, so another checkout deploys with the values in the cluster.
     fn keep_deployed_secrets(&self, tree: &mut Node, request: &Request, findings: &Findings) {
-        let deployed = Vec::from_iter(self.deployed.iter().flat_map(files_of));
         for secret in entries_mut(tree, "secrets") {
             let base = format!("{}_{}", request.name, secret.key);
-            let newest = deployed
-                .iter()
-                .filter_map(|name| Some((StackFile::generation(name, &base)?, name)))
-                .max();
-            if let Some((_, name)) = newest
+            if let Some(name) = self.deployed.newest_generation(&base)
                 && let Some(file) = text(&secret.node, "file")
                 && self.lacks(file, request)
             {
@@ -75,8 +71,7 @@ impl Application {
 
     /// Returns whether the client has neither a file nor the environment's counterpart of it.
     fn lacks(&self, file: &str, request: &Request) -> bool {
-        let is_missing =
-            |file: &str| (self.inspect)(file, &request.folder.path) == LocalPath::Missing;
+        let is_missing = |file: &str| self.inspect(file, request) == LocalPath::Missing;
         let mut suffixes = self
             .environment
             .iter()
@@ -130,6 +125,7 @@ impl Application {
             }
             let is_derived = self.environment.is_some();
             let inputs = kept_inputs(request, files, &project, &sources, is_derived);
+            file_set.provide(self.local_paths.contents());
             let mut stack = convert::convert(&request.name, project, file_set, findings);
             stack.inputs = Some(inputs);
             ports::check_protected_routes(&stack, &written, findings);
@@ -226,14 +222,16 @@ fn difference(before: &Node, after: &Node) -> String {
             .trim_end()
             .to_owned()
     };
+    let old_values = before.by_key();
+    let new_values = after.by_key();
     let mut lines = String::new();
     for entry in before.as_map().into_iter().flatten() {
-        if after.get(&entry.key).is_none() {
+        if !new_values.contains_key(entry.key.as_str()) {
             lines.push_str(&format!("{}: !reset null\n", key_of(entry)));
         }
     }
     for entry in after.as_map().into_iter().flatten() {
-        let (tag, body) = match before.get(&entry.key) {
+        let (tag, body) = match old_values.get(entry.key.as_str()).copied() {
             Some(old) if *old == entry.node => continue,
             Some(old) if old.as_map().is_some() => ("", difference(old, &entry.node)),
             old => {

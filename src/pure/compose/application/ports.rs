@@ -1,6 +1,8 @@
 //! Keeps a port without an address from exposing a database, or what a route protects. Such a port is
 //! open on every node, past the host's firewall. An address in the file is always the user's decision.
 
+use std::collections::BTreeMap;
+
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::selector::SelectorServiceSpec;
@@ -47,9 +49,10 @@ pub(super) fn bind_databases_to_loopback(tree: &mut Node, findings: &Findings) {
 
 /// Refuses the ports that lead to the same port of a task as a protected route. `tree` locates them.
 pub(super) fn check_protected_routes(stack: &Stack, tree: &Node, findings: &Findings) {
+    let specs = BTreeMap::from_iter(stack.services.iter().map(|spec| (&spec.name, spec)));
     for service in entries(tree, "services") {
         let name = format!("{}_{}", stack.name, service.key);
-        let Some(spec) = stack.services.iter().find(|spec| spec.name == name) else {
+        let Some(spec) = specs.get(&name) else {
             continue;
         };
         let protected = protected_ports(stack, spec);

@@ -21,6 +21,13 @@ impl StackFile {
             .ok()
             .filter(|generation| *generation > 1)
     }
+
+    /// Returns the names of which `name` is a generation: itself, and `s_key` for `s_key.7`.
+    pub fn bases(name: &str) -> impl Iterator<Item = &str> {
+        let shorter = name.rsplit_once('.').map(|(base, _)| base);
+        let shorter = shorter.filter(|base| Self::generation(name, base).is_some());
+        std::iter::once(name).chain(shorter)
+    }
 }
 
 /// One entry of the top-level `secrets` or `configs`.
@@ -31,18 +38,18 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     let explicit_name = fields.text("name");
     let mut sources = Vec::new();
     if let Some(path) = fields.text("file") {
-        let bytes = scope.file_set.file(&path, &place, &at, scope.findings);
-        sources.push(bytes.map(<[u8]>::to_vec).unwrap_or_default());
+        let payload = scope.file_set.payload(&path, &place, &at, scope.findings);
+        sources.push(payload.unwrap_or_default());
     }
     if let Some(content) = fields.text("content") {
-        sources.push(content.into_bytes());
+        sources.push(Payload(content.into()));
     }
     if let Some(variable) = fields.text("environment") {
         let value = scope.contents.get(&at).map(String::as_str);
         if value.is_none() {
             fields.error(format!("the variable {variable} is not set"));
         }
-        sources.push(value.unwrap_or_default().as_bytes().to_vec());
+        sources.push(Payload(value.unwrap_or_default().to_owned().into()));
     }
     let file = StackFile {
         name: explicit_name.unwrap_or_else(|| {
@@ -57,10 +64,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
         driver: fields.text("driver"),
         driver_opts: fields.pairs("driver_opts"),
         template_driver: fields.text("template_driver"),
-        data: (!external)
-            .then(|| sources.first().cloned())
-            .flatten()
-            .map(|it| Payload(it.into())),
+        data: sources.first().filter(|_| !external).cloned(),
     };
     let source_count = sources.len() + usize::from(external) + usize::from(file.driver.is_some());
     if source_count != 1 {
@@ -168,6 +172,8 @@ mod tests {
             ("other", None),
         ] {
             assert_eq!(StackFile::generation(name, "s_key"), expected, "{name}");
+            let has_base = StackFile::bases(name).any(|base| base == "s_key");
+            assert_eq!(has_base, expected.is_some(), "{name}");
         }
     }
 

@@ -83,17 +83,24 @@ pub struct Stack {
 }
 
 impl Stack {
-    /// Returns whether the files have a service, in any profile.
-    pub fn defines(&self, service: &str) -> bool {
-        self.services.iter().any(|spec| spec.name == service)
-            || self.disabled_services.iter().any(|name| name == service)
+    /// Returns the names of the files' services, in any profile.
+    pub fn defined_services(&self) -> BTreeSet<&str> {
+        let enabled = self.services.iter().map(|spec| &spec.name);
+        enabled
+            .chain(&self.disabled_services)
+            .map(String::as_str)
+            .collect()
     }
 
-    /// Returns whether a container of a selected service has the image of this name.
-    pub fn uses_image(&self, name: &str) -> bool {
-        let name = image::familiar(name);
-        let mut images = self.services.iter().flat_map(ServiceSpec::images);
-        images.any(|used| image::familiar(used) == name)
+    /// Returns the selected services by the familiar names of their containers' images.
+    pub fn image_users(&self) -> BTreeMap<String, Vec<&ServiceSpec>> {
+        let mut users: BTreeMap<String, Vec<&ServiceSpec>> = BTreeMap::new();
+        for spec in &self.services {
+            for name in spec.images() {
+                users.entry(image::familiar(name)).or_default().push(spec);
+            }
+        }
+        users
     }
 
     pub fn pull_policy(&self, name: &str) -> Option<StackPullPolicy> {

@@ -120,6 +120,10 @@ struct KeptAssignments<'a> {
 
 impl<'a> KeptAssignments<'a> {
     fn keep_all(&mut self, path: &'a str) {
+        // Many services may name the same file.
+        if self.by_file.contains_key(path) {
+            return;
+        }
         let positions = self.by_file.entry(path).or_default();
         for (position, assignment) in assignments_in(self.files, path).into_iter().enumerate() {
             positions.insert(position);

@@ -138,17 +138,17 @@ impl BuildFlags {
         remove_build_secrets(stack);
         // All inputs are checked first, so that a mistake in the last does not show only after minutes.
         let mut builds: Vec<SharedBuild<'_>> = Vec::new();
+        let mut positions: BTreeMap<String, usize> = BTreeMap::new();
+        let owners = Owners::of(stack);
+        let image_users = stack.image_users();
         let (mut pending, unused): (VecDeque<&StackBuild>, VecDeque<&StackBuild>) = stack
             .builds
             .iter()
-            .partition(|build| stack.uses_image(&build.image));
+            .partition(|build| image_users.contains_key(&familiar(&build.image)));
         while let Some(build) = pending.pop_front() {
-            let owner = owner(stack, build);
+            let owner = owners.of_build(build);
             let image = familiar(&owner.image);
-            if let Some(shared) = builds
-                .iter_mut()
-                .find(|it| familiar(&it.owner.image) == image)
-            {
+            if let Some(shared) = positions.get(&image).and_then(|it| builds.get_mut(*it)) {
                 shared.services.push(build);
                 continue;
             }
@@ -161,6 +161,7 @@ impl BuildFlags {
                 services: vec![build],
             };
             pending.extend(unused.iter().copied().filter(|other| shared.needs(other)));
+            positions.insert(image, builds.len());
             builds.push(shared);
         }
         let mut sources = SourceDirectories::default();
@@ -275,11 +276,12 @@ fn check_volumes(stack: &Stack, builds: &[SharedBuild<'_>]) -> Result<(), Failur
     let mut hiding = Vec::new();
     // A service that mounts the volume beside its source can copy that into it.
     let mut refreshed = BTreeSet::new();
+    let by_name = BTreeMap::from_iter(stack.services.iter().map(|spec| (&spec.name, spec)));
     for shared in builds {
         let sources = shared.job.source_directories();
         for build in shared.services.iter().filter(|_| !sources.is_empty()) {
             let name = format!("{}_{}", stack.name, build.service);
-            let specs = stack.services.iter().filter(|spec| spec.name == name);
+            let specs = by_name.get(&name).copied().into_iter();
             let mounts = specs.flat_map(|spec| &spec.main_container().spec.mounts);
             for mount in mounts.filter(|mount| mount.is_named_volume()) {
                 if sources.iter().all(|it| it.starts_with(&mount.target)) {
@@ -307,25 +309,47 @@ fn check_volumes(stack: &Stack, builds: &[SharedBuild<'_>]) -> Result<(), Failur
     ))
 }
 
-/// Returns the build that makes the image for `build`. Services without `image` share an identical
-/// build, so that a migration and its application cannot differ. It is named after the application.
-fn owner<'a>(stack: &'a Stack, build: &'a StackBuild) -> &'a StackBuild {
-    if build.is_named {
-        return build;
-    }
-    let keeps_running = |build: &StackBuild| {
-        let name = format!("{}_{}", stack.name, build.service);
+/// The builds that make the images of others. Services without `image` share an identical build, so that a
+/// migration and its application cannot differ. It is named after the application.
+struct Owners<'a> {
+    /// The builds of each context, with the best name first.
+    by_context: BTreeMap<&'a str, Vec<&'a StackBuild>>,
+}
+
+impl<'a> Owners<'a> {
+    fn of(stack: &'a Stack) -> Self {
         // The name must not depend on which services are selected.
-        let mut specs = stack.services.iter().chain(&stack.unselected);
-        let spec = specs.find(|spec| spec.name == name);
-        spec.is_some_and(|spec| {
+        let specs = stack.services.iter().chain(&stack.unselected);
+        let servers = specs.filter(|spec| {
             let policy = spec.task_template.restart_policy.as_ref();
             !spec.mode.is_job() && policy.is_none_or(|it| it.condition() == RestartCondition::Any)
-        })
-    };
-    let identical = stack.builds.iter().filter(|it| it.options == build.options);
-    let first = identical.min_by_key(|it| (!it.is_named, !keeps_running(it)));
-    first.unwrap_or(build)
+        });
+        let servers = BTreeSet::from_iter(servers.map(|spec| &spec.name));
+        let mut builds = Vec::from_iter(&stack.builds);
+        builds.sort_by_cached_key(|build| {
+            let name = format!("{}_{}", stack.name, build.service);
+            (!build.is_named, !servers.contains(&name))
+        });
+        let mut by_context: BTreeMap<&str, Vec<&StackBuild>> = BTreeMap::new();
+        for build in builds {
+            by_context
+                .entry(&build.options.context)
+                .or_default()
+                .push(build);
+        }
+        Self { by_context }
+    }
+
+    fn of_build(&self, build: &'a StackBuild) -> &'a StackBuild {
+        if build.is_named {
+            return build;
+        }
+        let others = self.by_context.get(build.options.context.as_str());
+        let mut others = others.into_iter().flatten().copied();
+        others
+            .find(|it| it.options == build.options)
+            .unwrap_or(build)
+    }
 }
 
 /// Keeps the secrets that only builds read out of the cluster.

@@ -6,7 +6,6 @@ use std::path::Path;
 use swarmr_compose::application::LocalPath;
 use swarmr_compose::{PrivateFiles, Request, private_files};
 
-use super::application::local_paths;
 use super::source::{IgnoreWarnings, Source};
 use crate::commands::build::private::is_public;
 use crate::commands::project::ENVIRONMENT_VARIABLE;
@@ -53,25 +52,21 @@ pub(super) fn find(source: &mut Source) -> Result<PrivateFiles, Failure> {
         }
     }
     let project = &request.folder.path;
-    for source in all
+    for path in all
         .mounted
         .iter()
         .filter(|it| Path::new(it).starts_with(project))
     {
-        all.secrets.extend(credentials_in(source, project));
+        let local = source.local_paths.inspect(path, project);
+        all.secrets.extend(credentials_in(path, &local));
     }
     Ok(all)
 }
 
 /// Returns the private keys and env files at the source of a mount.
-fn credentials_in(source: &str, project: &str) -> Vec<String> {
-    let files = match local_paths::inspect(source, project) {
-        LocalPath::File(file) => vec![file],
-        LocalPath::Directory(files) => files,
-        LocalPath::Missing | LocalPath::Unfit { .. } => Vec::new(),
-    };
+fn credentials_in(source: &str, local: &LocalPath) -> Vec<String> {
     let mut found = Vec::new();
-    for file in files {
+    for file in local.files() {
         let path = format!("{source}{}", file.suffix);
         if file.has_private_key() || Path::new(&path).extension().is_some_and(|it| it == "env") {
             found.push(path);

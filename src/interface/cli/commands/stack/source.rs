@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::Args;
+use swarmr_compose::application::LocalPaths;
 use swarmr_compose::{Content, Files, Folder, Outcome, Request, Stack, Variables, summarize};
 use swarmr_spec::release::ReleaseSource;
 
+use super::application::local_paths;
 use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::SafeText;
@@ -152,6 +154,7 @@ impl SourceFlags {
             shell: request.environment.clone(),
             request,
             files: Files::new(),
+            local_paths: LocalPaths::new(local_paths::inspect),
             default_file: None,
             default_env_files: Vec::new(),
         };
@@ -237,6 +240,8 @@ pub(crate) struct Source {
     /// The Compose file, if none was chosen.
     pub(super) default_file: Option<String>,
     files: Files,
+    /// The sources of mounts.
+    pub(super) local_paths: LocalPaths,
 }
 
 impl Source {

@@ -25,7 +25,6 @@ use swarmr_spec::protection::PATH_BACKUP_LABEL;
 use swarmr_spec::slot::ContainerPath;
 use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::State;
-use swarmr_state::objects::migration::runs_once;
 use swarmr_state::objects::task::Slot;
 
 pub use self::change::SlotChange;
@@ -91,11 +90,10 @@ impl Planner<'_> {
         let mut refusals = Vec::new();
         let mut binds = false;
         let mut hostname = None;
-        for index in 0..specs.len() {
-            let spec = &specs[index];
-            let services = self.state.stack_services(self.stack).map(|it| &*it.spec);
-            let unselected = services.filter(|it| self.disabled.contains(&it.name));
-            let is_job = spec.mode.is_job() || runs_once(spec, specs.iter().chain(unselected));
+        let awaited = self.awaited_by(specs);
+        for planned in specs {
+            let spec = &*planned;
+            let is_job = spec.mode.is_job() || awaited.runs_once(spec);
             let deployed = self.stored(spec).map(|it| &*it.spec);
             let change = SlotChange {
                 spec,
@@ -119,7 +117,7 @@ impl Planner<'_> {
             let has_completed = (self.stored(spec)).is_some_and(|it| self.state.has_completed(it));
             let is_due = is_replaced
                 || (!is_rollback && !is_job && !has_completed && has_data(&addition.spec));
-            specs[index] = if is_due && addition.problems.is_empty() {
+            *planned = if is_due && addition.problems.is_empty() {
                 self.note_volumes(&addition);
                 binds |= !is_job && !addition.volumes.is_empty();
                 if addition.spec.has_slot_hostname() && !kept.has_slot_hostname() {
@@ -135,7 +133,7 @@ impl Planner<'_> {
                 }
                 kept
             };
-            self.list_implicit_volumes(&specs[index]);
+            self.list_implicit_volumes(planned);
         }
         if !refusals.is_empty() {
             return Err(RequestError::Invalid(format!(

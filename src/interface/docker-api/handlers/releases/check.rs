@@ -66,8 +66,7 @@ impl Checker<'_> {
             }
         }
         for service in self.state.stack_services(self.stack) {
-            let mut released = self.release.services.iter();
-            if released.all(|it| it.spec.name != service.name())
+            if self.release.service(service.name()).is_none()
                 && let Err(error) = self.api.authorize(&Op::RemoveService { id: service.id })
             {
                 problems.push(format!("cannot remove service {}: {error}", service.name()));

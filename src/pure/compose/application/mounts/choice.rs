@@ -4,14 +4,14 @@
 //! that the deployed service has stays where it is, whatever this client has at the path.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use swarmr_spec::container::Mount;
 
 use super::{LocalFile, LocalMount, LocalPath, file_name, full_name, key, relative};
-use crate::application::{Application, entries, text};
+use crate::application::Application;
 use crate::load::Request;
 use crate::node::Node;
-use crate::redeploy::container_of;
 
 /// The names of directories that programs write to, besides those that end in `data`.
 const DATA_DIRECTORIES: [&str; 12] = [
@@ -31,7 +31,7 @@ const DATA_DIRECTORIES: [&str; 12] = [
 
 pub(super) enum Replacement {
     File(LocalFile),
-    Directory(Vec<LocalFile>),
+    Directory(Arc<[LocalFile]>),
     /// A missing directory for configuration. A volume would keep later files from being shipped.
     Empty,
     Volume {
@@ -53,7 +53,7 @@ pub(super) enum Replacement {
 impl Application {
     /// Returns what the deployed service has at a mount's target.
     pub(super) fn deployed_mount(&self, mount: &LocalMount, request: &Request) -> Option<&Mount> {
-        let container = container_of(&self.deployed, &request.name, &mount.service)?;
+        let container = self.deployed.container(&request.name, &mount.service)?;
         let mut mounts = container.mounts.iter();
         mounts.find(|deployed| Path::new(&deployed.target) == Path::new(&mount.target))
     }
@@ -64,7 +64,7 @@ impl Application {
         {
             return Replacement::Volume { has_files: false };
         }
-        let replacement = if mount.is_in_etc() || !mount.is_build_context(tree) {
+        let replacement = if mount.is_in_etc() || !mount.is_build_context {
             self.choose_by_content(mount, tree, request)
         } else if mount.is_read_only {
             Replacement::Image
@@ -79,8 +79,8 @@ impl Application {
         let Some(bind) = deployed.filter(|deployed| deployed.source.starts_with('/')) else {
             return replacement;
         };
-        let mut mounts = self.deployed.iter().flat_map(|spec| spec.mounts());
-        let has_writer = mounts.any(|other| other.source == bind.source && !other.read_only);
+        let mut mounts = self.deployed.mounts_of(&bind.source);
+        let has_writer = mounts.any(|(_, other)| !other.read_only);
         match replacement {
             Replacement::File(_) => replacement,
             Replacement::Directory(_) if !has_writer || mount.is_in_etc() => replacement,
@@ -89,7 +89,7 @@ impl Application {
     }
 
     fn choose_by_content(&self, mount: &LocalMount, tree: &Node, request: &Request) -> Replacement {
-        let local = (self.inspect)(&mount.source, &request.folder.path);
+        let local = self.inspect(&mount.source, request);
         let has_files = local.has_files();
         let was_shipped = self.has_shipped(mount, request);
         let refusal = |reason: &str| {
@@ -129,7 +129,7 @@ impl Application {
             LocalPath::Missing if mount.must_exist() => refusal("it does not exist; create it"),
             LocalPath::Missing => Replacement::Empty,
             LocalPath::File(file)
-                if mount.may_be_written() && (file.content.is_empty() || is_binary(&file)) =>
+                if mount.may_be_written() && (file.content.0.is_empty() || is_binary(&file)) =>
             {
                 refusal("it is writable and holds no text; add :ro if it is only read")
             }
@@ -155,7 +155,7 @@ impl Application {
 }
 
 fn is_binary(file: &LocalFile) -> bool {
-    file.content.contains(&0)
+    file.content.0.contains(&0)
 }
 
 impl LocalMount {
@@ -187,20 +187,5 @@ impl LocalMount {
             || self.is_named_as_file()
             || Path::new(&self.target).extension().is_some()
             || self.target.ends_with("file")
-    }
-
-    fn is_build_context(&self, tree: &Node) -> bool {
-        let services = entries(tree, "services");
-        let own = services.iter().find(|service| service.key == self.service);
-        let image = own.and_then(|service| text(&service.node, "image"));
-        services.iter().any(|service| {
-            let context = service
-                .node
-                .get("build")
-                .and_then(|build| text(build, "context"));
-            context == Some(self.source.as_str())
-                && (service.key == self.service
-                    || (image.is_some() && text(&service.node, "image") == image))
-        })
     }
 }

@@ -58,11 +58,10 @@ impl Application {
     /// Files that the client has at the path, as with `${PWD}/data`, are what the service expects. A
     /// directory that a deployment was to create keeps that setting, so that repeating it changes nothing.
     fn may_start_empty(&self, source: &str, request: &Request) -> bool {
-        let was_created = self.deployed.iter().any(|spec| {
-            let mut mounts = spec.mounts().filter(|mount| mount.source == source);
-            mounts.any(|mount| spec.host_directory(mount).is_some_and(|it| it.create))
-        });
-        was_created || !(self.inspect)(source, &request.folder.path).has_files()
+        let mut mounts = self.deployed.mounts_of(source);
+        let was_created =
+            mounts.any(|(spec, mount)| spec.host_directory(mount).is_some_and(|it| it.create));
+        was_created || !self.inspect(source, request).has_files()
     }
 }
 

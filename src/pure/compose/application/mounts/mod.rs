@@ -3,10 +3,11 @@
 //! The nodes do not have the client's paths, so each mount of one is replaced here: `choice` decides with
 //! what, and `shipped` turns files into secrets. `host` declares the directories of the nodes, and
 //! `replaced` refuses a mount that would leave its data behind. `masks` go with a source mount, and
-//! `nested` keeps overlapping directories together.
+//! `nested` keeps overlapping directories together. `local_paths` has what the client has at each path.
 
 mod choice;
 mod host;
+mod local_paths;
 mod masks;
 mod nested;
 mod replaced;
@@ -16,52 +17,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use self::choice::Replacement;
+pub use self::local_paths::{LocalFile, LocalPath, LocalPaths};
 use super::{
-    Application, entries, entries_mut, is_true, items, items_mut, map, set, set_default, set_text,
-    text,
+    Application, entries, is_true, items, items_mut, map, set, set_default, set_text, text,
 };
 use crate::file_set::Files;
 use crate::finding::Findings;
 use crate::load::{self, Request, Sources};
-use crate::node::{Node, Place, Value};
+use crate::node::{Entry, Node, Place, Value};
 use crate::{Outcome, finish};
-
-/// A path on the client.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LocalPath {
-    Missing,
-    File(LocalFile),
-    Directory(Vec<LocalFile>),
-    /// It exists, but cannot be shipped for this reason.
-    Unfit {
-        is_directory: bool,
-        reason: String,
-    },
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LocalFile {
-    /// The rest of its path after the mount's source: empty, or with a leading slash.
-    pub suffix: String,
-    pub content: Vec<u8>,
-    pub is_executable: bool,
-}
-
-impl LocalPath {
-    /// Placeholders, which only keep a directory in Git, do not count.
-    fn has_files(&self) -> bool {
-        let is_placeholder = |file: &LocalFile| {
-            let name = file_name(&file.suffix);
-            [".gitignore", ".gitkeep", ".keep"].contains(&name)
-                || (name.starts_with('.') && file.content.is_empty())
-        };
-        match self {
-            Self::Missing => false,
-            Self::Directory(files) => !files.iter().all(is_placeholder),
-            Self::File(_) | Self::Unfit { .. } => true,
-        }
-    }
-}
 
 /// A relative directory that a volume replaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,10 +39,47 @@ pub struct DataDirectory {
 /// A bind mount in the files.
 struct LocalMount {
     service: String,
+    /// The service's position among all.
+    position: usize,
     place: Place,
     source: String,
     target: String,
     is_read_only: bool,
+    /// Whether the service's image is built from the source.
+    is_build_context: bool,
+}
+
+/// Adds volumes, secrets and configs to the top level of a tree.
+struct Definitions {
+    /// The sections and keys that it has.
+    present: BTreeSet<(&'static str, String)>,
+}
+
+impl Definitions {
+    fn of(tree: &Node) -> Self {
+        let mut present = BTreeSet::new();
+        for section in ["volumes", "secrets", "configs"] {
+            let keys = entries(tree, section).iter().map(|it| it.key.clone());
+            present.extend(keys.map(|key| (section, key)));
+        }
+        Self { present }
+    }
+
+    /// Keeps a definition that is there already.
+    fn add(
+        &mut self,
+        tree: &mut Node,
+        section: &'static str,
+        key: &str,
+        definition: impl FnOnce() -> Node,
+    ) {
+        if self.present.insert((section, key.to_owned())) {
+            set_default(tree, section, Value::Map(Vec::new()));
+            if let Some(entries) = tree.get_mut(section).and_then(Node::as_map_mut) {
+                entries.push(Entry::new(key, definition()));
+            }
+        }
+    }
 }
 
 impl Application {
@@ -127,6 +128,7 @@ impl Application {
         }
         // Inner mounts go first, so that their files hide those of an outer directory.
         planned.sort_by_key(|(mount, _)| std::cmp::Reverse(mount.target.len()));
+        let mut definitions = Definitions::of(tree);
         for (mount, replacement) in planned {
             if !refused.contains(&mount.source) {
                 mount.report(&replacement, request, findings);
@@ -134,7 +136,7 @@ impl Application {
             if matches!(replacement, Replacement::Image) {
                 mount.drop_masks(tree, findings);
             }
-            self.replace(&mount, replacement, tree, request);
+            self.replace(&mount, replacement, tree, &mut definitions, request);
         }
     }
 
@@ -207,8 +209,8 @@ impl Application {
     fn uses_volume(&self, source: &str, tree: &Node, request: &Request) -> bool {
         let name = full_name(source, request);
         let key = key(source, request);
-        let mut deployed = self.deployed.iter().flat_map(|spec| spec.named_volumes());
-        deployed.any(|mount| mount.source == name)
+        let mut deployed = self.deployed.mounts_of(&name);
+        deployed.any(|(_, mount)| mount.is_named_volume())
             || entries(tree, "volumes").iter().any(|it| it.key == key)
     }
 
@@ -217,6 +219,7 @@ impl Application {
         mount: &LocalMount,
         replacement: Replacement,
         tree: &mut Node,
+        definitions: &mut Definitions,
         request: &Request,
     ) {
         let place = &mount.place;
@@ -236,19 +239,17 @@ impl Application {
         match replacement {
             Replacement::File(file) => {
                 mounts.remove(index);
-                self.ship(mount, &file, tree, request);
+                self.ship(mount, &[file], tree, definitions, request);
             }
             Replacement::Directory(files) => {
                 mounts[index] = empty_directory(place, target);
-                for file in &files {
-                    self.ship(mount, file, tree, request);
-                }
+                self.ship(mount, &files, tree, definitions, request);
             }
             Replacement::Empty => mounts[index] = empty_directory(place, target),
             Replacement::Volume { .. } => {
                 let key = key(&mount.source, request);
                 use_volume(&mut mounts[index], &key);
-                define(tree, "volumes", &key, map(place, &[]));
+                definitions.add(tree, "volumes", &key, || map(place, &[]));
             }
             Replacement::SubPath { root, path } => {
                 use_volume(&mut mounts[index], &key(&root, request));
@@ -269,23 +270,33 @@ impl Application {
 
 impl LocalMount {
     fn all(tree: &Node) -> Vec<Self> {
-        let services = entries(tree, "services").iter();
-        let mounts = services.flat_map(|service| {
-            let nodes = items(&service.node, "volumes").iter();
-            nodes.filter_map(move |node| Self::read(&service.key, node))
-        });
-        mounts.collect()
-    }
-
-    fn read(service: &str, node: &Node) -> Option<Self> {
-        let mount = Self {
-            service: service.to_owned(),
-            place: node.place.clone(),
-            source: text(node, "source")?.to_owned(),
-            target: text(node, "target")?.to_owned(),
-            is_read_only: is_true(node, "read_only"),
-        };
-        (text(node, "type") == Some("bind")).then_some(mount)
+        let services = entries(tree, "services");
+        let built: BTreeSet<(&str, &str)> = services
+            .iter()
+            .filter_map(|it| build_context(&it.node).zip(text(&it.node, "image")))
+            .collect();
+        let mut mounts = Vec::new();
+        for (position, service) in services.iter().enumerate() {
+            let image = text(&service.node, "image");
+            for node in items(&service.node, "volumes") {
+                if text(node, "type") == Some("bind")
+                    && let Some(source) = text(node, "source")
+                    && let Some(target) = text(node, "target")
+                {
+                    mounts.push(Self {
+                        service: service.key.clone(),
+                        position,
+                        place: node.place.clone(),
+                        source: source.to_owned(),
+                        target: target.to_owned(),
+                        is_read_only: is_true(node, "read_only"),
+                        is_build_context: build_context(&service.node) == Some(source)
+                            || image.is_some_and(|image| built.contains(&(source, image))),
+                    });
+                }
+            }
+        }
+        mounts
     }
 
     fn at(&self) -> String {
@@ -293,8 +304,8 @@ impl LocalMount {
     }
 
     fn service_mut<'a>(&self, tree: &'a mut Node) -> Option<&'a mut Node> {
-        let service = entries_mut(tree, "services").find(|service| service.key == self.service)?;
-        Some(&mut service.node)
+        let services = tree.get_mut("services")?.as_map_mut()?;
+        Some(&mut services.get_mut(self.position)?.node)
     }
 
     /// The warnings of one kind share a line, which names each source once.
@@ -339,6 +350,10 @@ impl LocalMount {
     }
 }
 
+fn build_context(service: &Node) -> Option<&str> {
+    text(service.get("build")?, "context")
+}
+
 fn use_volume(mount: &mut Node, key: &str) {
     drop(mount.take("bind"));
     set_text(mount, "type", "volume");
@@ -359,16 +374,6 @@ fn file_name(path: &str) -> &str {
 
 fn full_name(path: &str, request: &Request) -> String {
     format!("{}_{}", request.name, key(path, request))
-}
-
-fn define(tree: &mut Node, section: &str, key: &str, definition: Node) {
-    set_default(tree, section, Value::Map(Vec::new()));
-    if let Some(section) = tree
-        .get_mut(section)
-        .filter(|section| section.get(key).is_none())
-    {
-        set(section, key, definition);
-    }
 }
 
 /// Names the object for a path, the same in every checkout. Volumes are found by this name, so it must

@@ -60,7 +60,7 @@ impl Application {
     }
 
     fn is_directory(&self, mount: &LocalMount, request: &Request) -> bool {
-        match (self.inspect)(&mount.source, &request.folder.path) {
+        match self.inspect(&mount.source, request) {
             LocalPath::Missing => !mount.is_named_as_file(),
             LocalPath::File(_) => false,
             LocalPath::Directory(_) => true,

@@ -12,12 +12,12 @@ use swarmr_spec::namespace::qualify;
 use swarmr_spec::service::{Labels, STACK_LABEL};
 use swarmr_spec::volume::NameScope;
 
+use crate::IndexedServices;
 use crate::application::defaults::nested;
 use crate::application::{Application, entries, is_true, items, text};
 use crate::convert::Stack;
 use crate::finding::Findings;
 use crate::node::{Entry, Node};
-use crate::redeploy::container_of;
 
 /// The prefix of the label that confirms a change. The mount's target follows it, and its value names the
 /// old data, so that it confirms no later change.
@@ -31,13 +31,17 @@ impl Application {
         written: &Node,
         findings: &Findings,
     ) {
+        if self.deployed.is_empty() {
+            return;
+        }
         let mut services = stack.services.clone();
         for spec in &mut services {
             spec.qualify_references(&self.namespace, &[]);
         }
+        let services = IndexedServices::new(services);
         for service in entries(written, "services") {
-            let deployed = container_of(&self.deployed, &stack.name, &service.key);
-            let desired = container_of(&services, &stack.name, &service.key);
+            let deployed = self.deployed.container(&stack.name, &service.key);
+            let desired = services.container(&stack.name, &service.key);
             let Some((deployed, desired)) = deployed.zip(desired) else {
                 continue;
             };

@@ -5,96 +5,81 @@
 
 use std::path::Path;
 
-use swarmr_spec::file::{FileKind, SHIPPED_LABEL, target_in};
+use swarmr_spec::file::{SHIPPED_LABEL, target_in};
 use swarmr_spec::validate::SECRET_BYTES_LIMIT;
 
-use super::{LocalFile, LocalMount, LocalPath, define, file_name, full_name, key};
-use crate::StackFile;
+use super::{Definitions, LocalFile, LocalMount, LocalPath, file_name, full_name, key};
 use crate::application::defaults::nested;
 use crate::application::{
     Application, Environment, is_credential_name, items, items_mut, map, set, set_default, text,
 };
 use crate::load::Request;
-use crate::node::{Node, Value};
-use crate::redeploy::container_of;
-use crate::references::files_of;
+use crate::node::{Node, Place, Value};
 
 impl Application {
-    /// Defines a secret or config for the file, and adds it to the mount's service.
+    /// Defines a secret or config for each file, and adds it to the mount's service.
     pub(super) fn ship(
         &self,
         mount: &LocalMount,
-        file: &LocalFile,
+        files: &[LocalFile],
         tree: &mut Node,
+        definitions: &mut Definitions,
         request: &Request,
     ) {
         let place = &mount.place;
-        let path = format!("{}{}", mount.source, file.suffix);
-        let target = format!("{}{}", mount.target.trim_end_matches('/'), file.suffix);
         let Some(service) = mount.service_mut(tree) else {
             return;
         };
-        let others = ["volumes", "configs", "secrets"].map(|key| items(service, key));
-        let mut others = others
-            .iter()
-            .copied()
-            .flatten()
-            .filter_map(|other| text(other, "target"));
-        if others
-            .any(|other| other.len() > mount.target.len() && Path::new(&target).starts_with(other))
-        {
-            return;
+        let inner_targets: Vec<String> = ["volumes", "configs", "secrets"]
+            .into_iter()
+            .flat_map(|key| items(service, key))
+            .filter_map(|other| text(other, "target"))
+            .filter(|other| other.len() > mount.target.len())
+            .map(str::to_owned)
+            .collect();
+        for file in files {
+            let path = format!("{}{}", mount.source, file.suffix);
+            let target = format!("{}{}", mount.target.trim_end_matches('/'), file.suffix);
+            if inner_targets
+                .iter()
+                .any(|inner| Path::new(&target).starts_with(inner))
+            {
+                continue;
+            }
+            let key = key(&path, request);
+            let fits_secret = (1..SECRET_BYTES_LIMIT).contains(&file.content.0.len());
+            let section = if fits_secret && !self.deployed.mounts_config(&full_name(&path, request))
+            {
+                "secrets"
+            } else {
+                "configs"
+            };
+            // The container's user is not known, so all may read it.
+            let mode = if file.is_executable { "0555" } else { "0444" };
+            if let Some(service) = mount.service_mut(tree) {
+                set_default(service, section, Value::List(Vec::new()));
+                if let Some(references) = items_mut(service, section) {
+                    references.push(map(
+                        place,
+                        &[("source", &key), ("target", &target), ("mode", mode)],
+                    ));
+                }
+            }
+            definitions.add(tree, section, &key, || definition(file, &path, place));
         }
-        let key = key(&path, request);
-        let fits_secret = (1..SECRET_BYTES_LIMIT).contains(&file.content.len());
-        let section = if fits_secret && !self.has_config(&full_name(&path, request)) {
-            "secrets"
-        } else {
-            "configs"
-        };
-        // The container's user is not known, so all may read it.
-        let mode = if file.is_executable { "0555" } else { "0444" };
-        set_default(service, section, Value::List(Vec::new()));
-        if let Some(references) = items_mut(service, section) {
-            references.push(map(
-                place,
-                &[("source", &key), ("target", &target), ("mode", mode)],
-            ));
-        }
-        let mut definition = if file.content.is_empty() {
-            // A config cannot be empty, but its expansion can.
-            map(
-                place,
-                &[("content", "{{\"\"}}"), ("template_driver", "golang")],
-            )
-        } else {
-            map(place, &[("file", &path)])
-        };
-        let labels = map(place, &[(SHIPPED_LABEL, "true")]);
-        set(&mut definition, "labels", labels);
-        define(tree, section, &key, definition);
-    }
-
-    fn has_config(&self, name: &str) -> bool {
-        let containers = self.deployed.iter().flat_map(|spec| spec.container_specs());
-        containers
-            .flat_map(|container| &container.configs)
-            .filter_map(|reference| FileKind::Config.name_in(reference))
-            .any(|deployed| StackFile::generation(deployed, name).is_some())
     }
 
     /// Returns whether the deployed service has files from the mount's source.
     pub(super) fn has_shipped(&self, mount: &LocalMount, request: &Request) -> bool {
-        let Some(container) = container_of(&self.deployed, &request.name, &mount.service) else {
+        let Some(container) = self.deployed.container(&request.name, &mount.service) else {
             return false;
         };
-        let names = Vec::from_iter(self.deployed.iter().flat_map(files_of));
         container.written_files().any(|(_, file)| {
             target_in(file)
                 .strip_prefix(mount.target.trim_end_matches('/'))
                 .is_some_and(|suffix| {
                     let key = key(&format!("{}{suffix}", mount.source), request);
-                    names.iter().any(|name| name.contains(&key))
+                    self.deployed.file_names().any(|name| name.contains(&key))
                 })
         })
     }
@@ -107,7 +92,7 @@ impl Application {
         environment: &Environment,
         request: &Request,
     ) {
-        let inspect = |path: &str| (self.inspect)(path, &request.folder.path);
+        let inspect = |path: &str| self.inspect(path, request);
         let must_be_replaced = |path: &str| {
             let name = file_name(path);
             let mut suffixes = environment.suffixes.iter();
@@ -125,8 +110,17 @@ impl Application {
     }
 }
 
-impl LocalFile {
-    pub fn has_private_key(&self) -> bool {
-        String::from_utf8_lossy(&self.content).contains("PRIVATE KEY-----")
-    }
+fn definition(file: &LocalFile, path: &str, place: &Place) -> Node {
+    let mut definition = if file.content.0.is_empty() {
+        // A config cannot be empty, but its expansion can.
+        map(
+            place,
+            &[("content", "{{\"\"}}"), ("template_driver", "golang")],
+        )
+    } else {
+        map(place, &[("file", path)])
+    };
+    let labels = map(place, &[(SHIPPED_LABEL, "true")]);
+    set(&mut definition, "labels", labels);
+    definition
 }

@@ -1,8 +1,11 @@
 //! The defaults of `swarmr deploy`: environments, and the settings of services.
 
-use swarmr_compose::application::{Application, Environment, LocalFile, LocalPath, outline};
-use swarmr_compose::{Content, Request, Stack, convert};
+use swarmr_compose::application::{
+    Application, Environment, LocalFile, LocalPath, LocalPaths, outline,
+};
+use swarmr_compose::{Content, IndexedServices, Request, Stack, convert};
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::config::Payload;
 
 use super::{render_findings, request, run_with_files};
 
@@ -19,18 +22,18 @@ const LOCAL: [(&str, &str); 10] = [
     ("/shared/other.conf", "other"),
 ];
 
-fn inspect(source: &str, _: &str) -> LocalPath {
+pub(super) fn inspect(source: &str, _: &str) -> LocalPath {
     let files = LOCAL.iter().filter_map(|(path, content)| {
         Some(LocalFile {
             suffix: path.strip_prefix(source)?.to_owned(),
-            content: content.as_bytes().to_vec(),
+            content: Payload(content.as_bytes().to_vec().into()),
             is_executable: path.ends_with(".sh"),
         })
     });
     match Vec::from_iter(files).as_slice() {
         [] => LocalPath::Missing,
         [file] if file.suffix.is_empty() => LocalPath::File(file.clone()),
-        files => LocalPath::Directory(files.to_vec()),
+        files => LocalPath::Directory(files.into()),
     }
 }
 
@@ -69,8 +72,8 @@ pub(super) fn load(
 
 pub(super) fn application(deployed: Vec<ServiceSpec>) -> Application {
     Application {
-        inspect,
-        deployed,
+        local_paths: LocalPaths::new(inspect),
+        deployed: IndexedServices::new(deployed),
         environment: None,
         existing_volumes: Default::default(),
         is_import: false,
@@ -99,7 +102,7 @@ fn variables_of_a_missing_optional_env_file_are_missed() {
             |request, files| application.convert(request, files),
         )
         .unwrap();
-        application.deployed = first.services;
+        application.deployed = IndexedServices::new(first.services);
         let checkout = [("c.yml", new.as_str())];
         let (next, _) = load(&application, request.clone(), &checkout).unwrap();
         let (lost, _) = run_with_files(
@@ -133,7 +136,7 @@ fn values_that_a_missing_optional_env_file_overrode_are_missed() {
             |request, files| application.convert(request, files),
         )
         .unwrap();
-        application.deployed = first.services;
+        application.deployed = IndexedServices::new(first.services);
         let checkout = [("c.yml", file), ("/ci/base.env", "KEY=second\nSAME=a")];
         let (next, _) = load(&application, elsewhere.clone(), &checkout).unwrap();
         let (lost, _) = run_with_files(

@@ -1,11 +1,13 @@
 //! What `swarmr deploy` makes of a project's mounts, and what it refuses.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use swarmr_compose::Stack;
-use swarmr_compose::application::DataDirectory;
+use swarmr_compose::application::{DataDirectory, LocalPaths};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::{FileKind, SHIPPED_LABEL, target_in};
 
-use super::application::{application, load, project, read, staging};
+use super::application::{application, inspect, load, project, read, staging};
 use super::{request, run_with_files};
 
 const ROWS: &str = "rows-363ac22f";
@@ -292,5 +294,39 @@ fn directories_of_the_node_are_declared() {
         let declared = spec.mounts().filter_map(|mount| spec.host_directory(mount));
         let declared = Vec::from_iter(declared.map(|it| it.to_string()));
         assert_eq!(declared.join(" "), expected, "{mounts}");
+    }
+}
+
+#[test]
+fn a_directory_that_many_services_mount_is_read_and_held_once() {
+    static READS: AtomicUsize = AtomicUsize::new(0);
+    let mut application = application(Vec::new());
+    application.local_paths = LocalPaths::new(|path, project| {
+        READS.fetch_add(1, Ordering::Relaxed);
+        inspect(path, project)
+    });
+    let service = |number| format!("s{number}: {{image: a, volumes: ['./conf:/c:ro']}}");
+    let services = Vec::from_iter((0..20).map(service)).join(", ");
+    let file = format!("services: {{{services}}}");
+    let read_other = |path: &str| {
+        assert!(!path.starts_with("/app/conf"), "{path} is read again");
+        read(&[("c.yml", &file)], path)
+    };
+    let ((stack, _), _) =
+        run_with_files(&request(&["c.yml"], &[]), read_other, |request, files| {
+            application.convert(request, files)
+        })
+        .unwrap();
+    assert_eq!(READS.load(Ordering::Relaxed), 1);
+    let local = application.local_paths.inspect("/app/conf", "/app");
+    assert_eq!(stack.secrets.len(), 2);
+    for secret in &stack.secrets {
+        let address = secret.data.as_ref().unwrap().0.as_ptr();
+        assert!(
+            local
+                .files()
+                .iter()
+                .any(|file| file.content.0.as_ptr() == address)
+        );
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use swarmr_api_types::import::ProjectOnNode;
-use swarmr_client::deploy::{defaults_to_job, runs_once};
+use swarmr_client::deploy::{Awaited, defaults_to_job};
 use swarmr_client::{ClientError, api};
 use swarmr_compose::application::DataDirectory;
 use swarmr_compose::import::{ProjectSite, plan_project};
@@ -237,9 +237,9 @@ impl FoundProject {
             }
         }
         let on_node = |it: &DataDirectory| (it.volume.clone(), folder.absolute(&it.path));
+        let awaited = Awaited::by(stack.services.iter());
         let services = stack.services.iter();
-        let jobs =
-            services.filter(|spec| defaults_to_job(spec) || runs_once(spec, stack.services.iter()));
+        let jobs = services.filter(|spec| defaults_to_job(spec) || awaited.runs_once(spec));
         let project_site = ProjectSite {
             project: &site.project,
             node: site.node_id,

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use swarmr_compose::application::{LocalFile, LocalPath};
+use swarmr_spec::config::Payload;
 use swarmr_spec::validate::MAX_CONFIG_BYTES;
 
 /// Each file is a mount of its container, and is in the memory of every manager.
@@ -20,7 +21,7 @@ pub(in crate::commands::stack) fn inspect(source: &str, project: &str) -> LocalP
     }
     let is_directory = Path::new(source).is_dir();
     match read(source, project) {
-        Ok(files) if is_directory => LocalPath::Directory(files),
+        Ok(files) if is_directory => LocalPath::Directory(files.into()),
         Ok(mut files) => files.pop().map_or(LocalPath::Missing, LocalPath::File),
         Err(error) => LocalPath::Unfit {
             is_directory,
@@ -68,7 +69,7 @@ fn read(source: &str, project: &str) -> anyhow::Result<Vec<LocalFile>> {
         ensure!(bytes <= MAX_MIB << 20, "it is larger than {MAX_MIB} MiB");
         files.push(LocalFile {
             suffix,
-            content: fs::read(&path).with_context(unreadable)?,
+            content: Payload(fs::read(&path).with_context(unreadable)?.into()),
             is_executable: metadata.permissions().mode() & 0o100 != 0,
         });
     }

@@ -13,7 +13,7 @@ use clap::{Arg, Args, Id};
 use swarmr_client::api;
 use swarmr_client::deploy::stack_services;
 use swarmr_compose::application::{Application, outline};
-use swarmr_compose::{record_selection, stack_name};
+use swarmr_compose::{IndexedServices, record_selection, stack_name};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
 
@@ -117,8 +117,8 @@ async fn deploy_project(
         import::check_no_project(context, &name).await?;
     }
     let application = Application {
-        inspect: local_paths::inspect,
-        deployed,
+        local_paths: source.local_paths.clone(),
+        deployed: IndexedServices::new(deployed),
         environment,
         existing_volumes: volume_names(context).await,
         is_import: found.is_some(),
@@ -163,8 +163,9 @@ async fn deploy_project(
             source.request.files.join(" and ")
         ));
     }
-    for old in &application.deployed {
-        if !stack.defines(&old.name) && !flags.prune {
+    let defined = stack.defined_services();
+    for old in application.deployed.iter() {
+        if !defined.contains(old.name.as_str()) && !flags.prune {
             context.say(&format!(
                 "warning: service {} is not in the Compose files; --prune removes it",
                 old.name
