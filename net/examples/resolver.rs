@@ -13,7 +13,7 @@ use std::io::{IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;
 
-use net::dns::{DnsNetwork, DnsServer, LISTEN_PORT, Table};
+use net::dns::{DnsNetwork, DnsServer, LISTEN_PORT, RecordMap, Table};
 use net::overlay::Subnet;
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
 
@@ -48,8 +48,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn table(gateway: Ipv4Addr, services: u32) -> Table {
     let address = |number: u32| IpAddr::V4(Ipv4Addr::from_bits(0x0a00_0000 + number));
-    let mut names: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
-    let mut pointers = BTreeMap::new();
+    let mut names: RecordMap<String, Vec<IpAddr>> = RecordMap::new();
+    let mut pointers = RecordMap::new();
     for service in 0..services {
         let first = service * (TASKS + 1);
         let tasks = (1..=TASKS).map(|task| address(first + task));
@@ -66,7 +66,7 @@ fn table(gateway: Ipv4Addr, services: u32) -> Table {
             internal: true,
             names,
             pointers,
-            served: BTreeMap::new(),
+            served: RecordMap::new(),
             stacks: BTreeMap::new(),
             namespaces: Default::default(),
             zone: None,

@@ -156,7 +156,7 @@ fn check(length: u32) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::balance::{Protocol, ProxyProtocol};
-    use crate::dns::{ClientConfig, DnsNetwork, Served, StackNames};
+    use crate::dns::{ClientConfig, DnsNetwork, RecordMap, Served, StackNames};
 
     #[tokio::test]
     async fn messages_round_trip() {
@@ -191,8 +191,8 @@ mod tests {
             port: 80,
         };
         let stack = StackNames {
-            names: BTreeMap::from([("db".to_owned(), vec![address.into()])]),
-            served: BTreeMap::from([("_80._tcp.db".to_owned(), vec![served])]),
+            names: RecordMap::from_iter([("db".to_owned(), vec![std::net::IpAddr::from(address)])]),
+            served: RecordMap::from_iter([("_80._tcp.db".to_owned(), vec![served])]),
         };
         let network = DnsNetwork {
             id: "n".to_owned(),
@@ -200,9 +200,9 @@ mod tests {
             subnet: "10.0.1.0/24".parse().unwrap(),
             gateway: Ipv4Addr::new(10, 0, 1, 1),
             internal: true,
-            names: BTreeMap::new(),
-            pointers: BTreeMap::new(),
-            served: BTreeMap::new(),
+            names: RecordMap::new(),
+            pointers: RecordMap::new(),
+            served: RecordMap::new(),
             stacks: BTreeMap::from([("shop".to_owned(), stack)]),
             namespaces: Default::default(),
             zone: None,

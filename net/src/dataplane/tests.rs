@@ -16,7 +16,7 @@ use super::message::GENERATION;
 use super::server::{serve_as, socket_in};
 use super::{Launch, Remote, RemoteError};
 use crate::balance::{DesiredActivation, DesiredRelay, PortBinding, Protocol};
-use crate::dns::{DnsNetwork, LISTEN_PORT, Table};
+use crate::dns::{DnsNetwork, LISTEN_PORT, RecordMap, Table};
 use crate::fence::DesiredFence;
 use crate::thaw::DesiredThaw;
 
@@ -84,9 +84,9 @@ pub(super) fn names(gateway: Ipv4Addr, address: Ipv4Addr) -> Table {
         subnet: "127.0.0.0/8".parse().unwrap(),
         gateway,
         internal: true,
-        names: BTreeMap::from([("web".to_owned(), vec![address.into()])]),
-        pointers: BTreeMap::new(),
-        served: BTreeMap::new(),
+        names: RecordMap::from_iter([("web".to_owned(), vec![std::net::IpAddr::from(address)])]),
+        pointers: RecordMap::new(),
+        served: RecordMap::new(),
         stacks: BTreeMap::new(),
         namespaces: Default::default(),
         zone: None,

@@ -10,7 +10,7 @@ use hickory_server::proto::op::Message;
 
 use super::datagrams::{MAX_RESPONSE_BYTES, Reply};
 use super::handler::{Handler, Shared};
-use super::{DnsNetwork, Index, Served, Table, Zone};
+use super::{DnsNetwork, Index, RecordMap, Served, Table, Zone};
 use crate::overlay::Subnet;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
@@ -38,9 +38,9 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
         gateway: GATEWAY,
         internal: false,
         namespaces: Default::default(),
-        names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
-        pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
-        served: BTreeMap::from([("_80._tcp.web".to_owned(), vec![served])]),
+        names: RecordMap::from_iter(names.map(|(name, addresses)| (name.to_owned(), addresses))),
+        pointers: RecordMap::from_iter([(v4(11), "web.1".to_owned())]),
+        served: RecordMap::from_iter([("_80._tcp.web".to_owned(), vec![served])]),
         stacks: BTreeMap::new(),
         zone: Some(Zone {
             domain: "local".to_owned(),

@@ -32,7 +32,9 @@ mod wire;
 pub use counters::Answered;
 pub use index::{Answer, Index, Kind};
 pub use server::{DnsError, DnsServer, ListenProblem};
-pub use table::{ClientConfig, DnsNetwork, NamespaceNames, Served, StackNames, Table, Zone};
+pub use table::{
+    ClientConfig, DnsNetwork, NamespaceNames, RecordMap, Served, StackNames, Table, Zone,
+};
 
 /// The port that the resolver binds. NAT rules redirect port 53 to it, so that
 /// port 53 stays free for containers. It is above the default ephemeral range.

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::overlay::Subnet;
 
+/// A persistent map, so that a table with a few changed records is cheap to copy and to compare.
+pub type RecordMap<K, V> = imbl::OrdMap<K, V>;
+
 /// Every name of every overlay on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
@@ -61,12 +64,12 @@ pub struct DnsNetwork {
     pub internal: bool,
     /// Case-insensitive names and their addresses. A name without addresses exists and gets an
     /// empty answer.
-    pub names: BTreeMap<String, Vec<IpAddr>>,
+    pub names: RecordMap<String, Vec<IpAddr>>,
     /// The name that a reverse lookup returns for each address.
-    pub pointers: BTreeMap<IpAddr, String>,
+    pub pointers: RecordMap<IpAddr, String>,
     /// SRV records (RFC 2782), by names such as `_8080._tcp.web`.
     #[serde(default)]
-    pub served: BTreeMap<String, Vec<Served>>,
+    pub served: RecordMap<String, Vec<Served>>,
     /// Names that take precedence for the containers of a stack, by stack name.
     #[serde(default)]
     pub stacks: BTreeMap<String, StackNames>,
@@ -113,8 +116,8 @@ impl NamespaceNames {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StackNames {
-    pub names: BTreeMap<String, Vec<IpAddr>>,
-    pub served: BTreeMap<String, Vec<Served>>,
+    pub names: RecordMap<String, Vec<IpAddr>>,
+    pub served: RecordMap<String, Vec<Served>>,
 }
 
 /// The target of an SRV record.

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::datagrams::{MAX_RESPONSE_BYTES, Reply};
 use super::handler::{Handler, Shared};
-use super::{DnsNetwork, Index, Served, Table, Zone};
+use super::{DnsNetwork, Index, RecordMap, Served, Table, Zone};
 use crate::overlay::Subnet;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
@@ -41,9 +41,14 @@ fn table() -> Table {
             internal: true,
             namespaces: Default::default(),
             zone: None,
-            names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
-            pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
-            served: BTreeMap::from([("_8080._tcp.web".to_owned(), vec![served(1), served(2)])]),
+            names: RecordMap::from_iter(
+                names.map(|(name, addresses)| (name.to_owned(), addresses)),
+            ),
+            pointers: RecordMap::from_iter([(v4(11), "web.1".to_owned())]),
+            served: RecordMap::from_iter([(
+                "_8080._tcp.web".to_owned(),
+                vec![served(1), served(2)],
+            )]),
             stacks: BTreeMap::new(),
         }],
         ..Table::default()

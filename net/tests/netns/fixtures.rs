@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
 use net::balance::{DesiredBalancing, DesiredPolicies, DesiredPort, DesiredVip, Protocol};
 use net::datapath::DesiredState;
-use net::dns::{DnsNetwork, Table};
+use net::dns::{DnsNetwork, RecordMap, Table};
 use net::overlay::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, Subnet, Subnet6};
 use net::tunnel::{DEVICE, DesiredTunnel, PrivateKey, TunnelPeer};
 
@@ -135,7 +135,7 @@ impl Overlay {
     fn table(&self, host: usize) -> DnsNetwork {
         let addresses = |last_octets: &Vec<u8>| {
             let addresses = last_octets.iter().map(|last| self.ip(*last).into());
-            addresses.collect()
+            addresses.collect::<Vec<std::net::IpAddr>>()
         };
         DnsNetwork {
             id: format!("net{}", self.number),
@@ -148,8 +148,8 @@ impl Overlay {
                 .iter()
                 .map(|(name, last_octets)| ((*name).to_owned(), addresses(last_octets)))
                 .collect(),
-            pointers: BTreeMap::new(),
-            served: BTreeMap::new(),
+            pointers: RecordMap::new(),
+            served: RecordMap::new(),
             stacks: BTreeMap::new(),
             namespaces: Default::default(),
             zone: None,

@@ -40,7 +40,7 @@ pub use explain::report::{Explanation, WaitingTasks, explain};
 pub use explain::suggestions::Suggestion;
 pub use explain::volume_move::{check_failover, check_move};
 pub use nodes::filters::eligible_nodes;
-pub use protection::{ProtectionPlan, plan_protection};
+pub use protection::{ProtectionPlan, ProtectionPlanner};
 pub use reconcile::rollout::probation::MAX_PROBATION;
 pub use reconcile::wait::{Stage, Wait};
 pub use release::{ReleaseFault, fail_release, finish_release};

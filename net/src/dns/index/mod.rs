@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use self::zone::IndexedZone;
-use super::{ClientConfig, DnsNetwork, Served, StackNames, Table, reverse};
+use super::{ClientConfig, DnsNetwork, RecordMap, Served, StackNames, Table, reverse};
 use crate::overlay::Subnet;
 
 /// A [`Table`] indexed for lookups.
@@ -280,7 +280,10 @@ fn scopes(scopes: &BTreeMap<String, StackNames>) -> BTreeMap<Box<str>, Names> {
         .collect()
 }
 
-fn entries(names: &BTreeMap<String, Vec<IpAddr>>, served: &BTreeMap<String, Vec<Served>>) -> Names {
+fn entries(
+    names: &RecordMap<String, Vec<IpAddr>>,
+    served: &RecordMap<String, Vec<Served>>,
+) -> Names {
     let mut entries = Names::with_capacity(names.len());
     for (name, addresses) in names {
         let entry = entries.entry(canonical(name)).or_default();
@@ -317,7 +320,7 @@ pub(super) fn canonical(name: &str) -> Box<str> {
     name.trim_end_matches('.').to_ascii_lowercase().into()
 }
 
-fn boxed(pointers: &BTreeMap<IpAddr, String>) -> HashMap<IpAddr, Box<str>> {
+fn boxed(pointers: &RecordMap<IpAddr, String>) -> HashMap<IpAddr, Box<str>> {
     let pointers = pointers.iter();
     pointers
         .map(|(address, name)| (*address, name.as_str().into()))

@@ -21,12 +21,12 @@ fn network(id: &str, third: u8, internal: bool, names: &[(&str, &[u8])]) -> DnsN
         names: names
             .iter()
             .map(|(name, lasts)| {
-                let addresses = lasts.iter().map(|last| ip(*last).into()).collect();
+                let addresses: Vec<IpAddr> = lasts.iter().map(|last| ip(*last).into()).collect();
                 ((*name).to_owned(), addresses)
             })
             .collect(),
-        pointers: BTreeMap::from([(ip(21).into(), "web.1".to_owned())]),
-        served: BTreeMap::new(),
+        pointers: RecordMap::from_iter([(IpAddr::from(ip(21)), "web.1".to_owned())]),
+        served: RecordMap::new(),
         stacks: BTreeMap::new(),
         namespaces: Default::default(),
         zone: None,
@@ -52,7 +52,7 @@ fn table() -> Table {
         target: "web.1".to_owned(),
         port: 80,
     }];
-    open.served = BTreeMap::from([("_HTTP._tcp.web".to_owned(), served)]);
+    open.served = RecordMap::from_iter([("_HTTP._tcp.web".to_owned(), served)]);
     let closed = network("b", 2, true, &[("db", &[100]), ("twin", &[8])]);
     let on = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect();
     Table {
@@ -199,8 +199,8 @@ fn the_own_stack_wins_on_all_networks_of_the_caller() {
         port: 81,
     };
     let names = StackNames {
-        names: BTreeMap::from([("Web".to_owned(), own(50)), ("db".to_owned(), own(51))]),
-        served: BTreeMap::from([("_http._tcp.web".to_owned(), vec![served.clone()])]),
+        names: RecordMap::from_iter([("Web".to_owned(), own(50)), ("db".to_owned(), own(51))]),
+        served: RecordMap::from_iter([("_http._tcp.web".to_owned(), vec![served.clone()])]),
     };
     table.networks[1].stacks.insert("shop".to_owned(), names);
     for (caller, stack) in [(CLIENT_AB, "shop"), (CLIENT_A, "shop"), (CLIENT_B, "blog")] {
@@ -262,8 +262,8 @@ fn upstreams_of_a_client_replace_those_of_the_node() {
 fn a_namespace_sees_its_own_names_first_on_all_its_networks() {
     let mut table = table();
     let private = StackNames {
-        names: BTreeMap::from([("secret".to_owned(), vec![CLIENT_A.into()])]),
-        served: BTreeMap::new(),
+        names: RecordMap::from_iter([("secret".to_owned(), vec![IpAddr::from(CLIENT_A)])]),
+        served: RecordMap::new(),
     };
     table.networks[0].namespaces.private = BTreeMap::from([("team".to_owned(), private)]);
     table.networks[1].namespaces.owner = "team".to_owned();

@@ -14,7 +14,7 @@ pub(crate) fn services(assignment: &Assignment) -> Services<'_> {
     let networks = assignment.networks.iter();
     let services = networks.flat_map(|network| {
         let services = network.services.iter();
-        services.map(|service| ((network.id, service.service), service))
+        services.map(|service| ((network.id, service.service), &**service))
     });
     services.collect()
 }

@@ -32,7 +32,7 @@ pub struct GossipHealth {
 /// Failed tasks and nodes, whose endpoints this node removes from load balancing and DNS even if
 /// the assignment lists them as serving.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Exclusions {
+pub(crate) struct Exclusions {
     /// Tasks whose containers are not running. Their connections are cut.
     pub dead: BTreeSet<TaskId>,
     /// This node's tasks that are no longer ready. They keep their connections and their own names.
@@ -47,7 +47,7 @@ pub struct Exclusions {
 
 impl Exclusions {
     /// Combines gossip with `local_dead`, the dead tasks of this node.
-    pub fn new(
+    pub(crate) fn new(
         local_dead: BTreeSet<TaskId>,
         gossip: &GossipHealth,
         assignment: &Assignment,

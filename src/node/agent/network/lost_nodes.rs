@@ -61,7 +61,8 @@ mod tests {
     fn connections_end_only_after_a_long_outage_that_the_leader_has_seen() {
         let serving = assignment();
         let mut withdrawn = assignment();
-        let remote = &mut withdrawn.networks[0].services[0].endpoints[1];
+        let remote =
+            &mut std::sync::Arc::make_mut(&mut withdrawn.networks[0].services[0]).endpoints[1];
         remote.serving = false;
         let address = remote.address;
         let gossip = GossipHealth {

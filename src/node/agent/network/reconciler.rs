@@ -28,6 +28,7 @@ use super::health::peers::Reachability;
 use super::idle::IdleNetworks;
 use super::local_tasks::LocalTasks;
 use super::lost_nodes::LostNodes;
+use super::names::NameCache;
 use super::path_mtu::{PathMtus, packet_size};
 use super::progress::{Progress, Signals};
 use super::proxy::Submitter;
@@ -111,6 +112,7 @@ impl NetworkReconciler {
         let mut faults: Vec<String> = Vec::new();
         let mut path_mtus = PathMtus::default();
         let mut lost_nodes = LostNodes::default();
+        let mut names = NameCache::default();
         let mut status_changes = self.statuses.changes();
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
@@ -154,8 +156,14 @@ impl NetworkReconciler {
                 let broken = data_path.problems.clone();
                 self.proxy
                     .submit(assignment, &exclusions, &in_force, &broken);
-                let desired_networks =
-                    self.desired(assignment, &exclusions, &node_description, &tasks, &scan);
+                let desired_networks = self.desired(
+                    assignment,
+                    &exclusions,
+                    &node_description,
+                    &tasks,
+                    &scan,
+                    &mut names,
+                );
                 let stamp = self
                     .apply(
                         &engine_networks,
@@ -258,12 +266,13 @@ impl NetworkReconciler {
         node_description: &NodeDescription,
         tasks: &LocalTasks,
         scan: &Scan,
+        names: &mut NameCache,
     ) -> NetworkWants {
         self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
         self.underlay.is_behind_nat = node_description
             .host_network
             .lacks(assignment.data_path_addr);
-        let mut desired = desired_state(assignment, exclusions, &self.underlay);
+        let mut desired = desired_state(assignment, exclusions, &self.underlay, names);
         let containers = LocalContainers {
             task_pids: tasks.pids.clone(),
             standalone: &scan.containers,

@@ -324,9 +324,8 @@ fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
         }
         is_changed
     });
-    let shared = Arc::new(assignment.clone());
-    config.assigned.send_replace(Some(shared));
     config.agent.assign(assignment);
+    config.assigned.send_replace(config.agent.assignment());
     config.agent.set_has_session(true);
     config.agent.record_attempt(RECEIVE_ACTIVITY, None);
     true

@@ -5,6 +5,7 @@
 //! Writes are asynchronous and coalesced, so no task waits for the disk. That is safe because a
 //! lost assignment is sent again, and a lost record is recovered from the engine.
 
+mod assignment;
 pub(crate) mod tunnel_keys;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_spec::TaskId;
@@ -25,6 +27,7 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::assignment::CompleteCopy;
 use self::tunnel_keys::TunnelKeys;
 use crate::task::record::TaskRecord;
 use crate::task::status_table::TaskStatusTable;
@@ -38,11 +41,13 @@ const RETRY: Duration = Duration::from_secs(2);
 const SAVE_ACTIVITY: &str = "saving the agent's state";
 
 const ASSIGNMENT: &str = "assignment";
+/// The changes since [`ASSIGNMENT`] was written.
+const CHANGES: &str = "assignment-changes";
 const TASKS: &str = "tasks";
 /// The file with the tunnel's private keys.
 const TUNNEL: &str = "tunnel";
 /// The files that a [`Vault`] encrypts.
-pub const SEALED: [&str; 3] = [ASSIGNMENT, TASKS, TUNNEL];
+pub const SEALED: [&str; 4] = [ASSIGNMENT, CHANGES, TASKS, TUNNEL];
 
 /// Encrypts the agent's files at rest, which protects keys and services' environment variables from
 /// an attacker who has only the disk.
@@ -87,6 +92,7 @@ pub(crate) struct PersistedTasks {
 pub(crate) struct Store {
     dir: PathBuf,
     vault: Option<Arc<dyn Vault>>,
+    complete: Arc<Mutex<Option<CompleteCopy>>>,
 }
 
 impl Store {
@@ -97,10 +103,14 @@ impl Store {
         vault: Option<Arc<dyn Vault>>,
     ) -> Result<(Self, PersistedState), StoreError> {
         fs::create_dir_all(&dir).map_err(|source| error("create", &dir, source))?;
-        let store = Self { dir, vault };
+        let store = Self {
+            dir,
+            vault,
+            complete: Arc::default(),
+        };
         store.check_version()?;
         let persisted = PersistedState {
-            assignment: store.read(ASSIGNMENT),
+            assignment: store.read_assignment(),
             records: store
                 .read::<PersistedTasks>(TASKS)
                 .unwrap_or_default()
@@ -153,33 +163,14 @@ impl Store {
             .ok()
     }
 
-    /// Writes the assignment, and returns whether that is final. It is not if the routes' secrets
-    /// had to be left out, because encryption is enabled only once the node has learned the
-    /// cluster's format level.
-    fn write_assignment(&self, assignment: &Assignment) -> anyhow::Result<bool> {
-        let mut persisted = without_payloads(assignment);
-        let routing = &mut persisted.routing;
-        let has_secrets = !routing.certificates.is_empty() || !routing.passwords.is_empty();
-        let withholds = has_secrets && !self.encrypts();
-        if withholds {
-            routing.certificates.clear();
-            routing.passwords.clear();
-        }
-        self.write(ASSIGNMENT, &persisted)?;
-        Ok(!withholds || self.vault.is_none())
-    }
-
-    fn encrypts(&self) -> bool {
-        let probe = VERSION.as_bytes();
-        let sealed = self.vault.as_ref().map(|it| it.seal(ASSIGNMENT, probe));
-        matches!(sealed, Some(Ok(sealed)) if sealed != probe)
-    }
-
     /// Writes a file. A failure is also logged.
     fn write<T: Serialize>(&self, name: &str, value: &T) -> anyhow::Result<()> {
+        self.write_encoded(name, codec::encode(value).map_err(io::Error::other))
+    }
+
+    fn write_encoded(&self, name: &str, encoded: io::Result<Vec<u8>>) -> anyhow::Result<()> {
         let path = self.dir.join(name);
-        let written = codec::encode(value)
-            .map_err(io::Error::other)
+        let written = encoded
             .and_then(|bytes| match &self.vault {
                 Some(vault) => vault.seal(name, &bytes),
                 None => Ok(bytes),
@@ -190,30 +181,6 @@ impl Store {
         }
         written.map_err(|error| anyhow!("{}: {error}", path.display()))
     }
-}
-
-/// Strips secret and config payloads, tokens, and the credentials of registries and backup
-/// destinations, which must never reach a worker's disk. The references stay, so that tasks know
-/// what to wait for.
-fn without_payloads(assignment: &Assignment) -> Assignment {
-    let mut persisted = assignment.clone();
-    for file in &mut persisted.files {
-        file.data = None;
-    }
-    for login in &mut persisted.logins {
-        login.auth = None;
-    }
-    persisted.protection.backups.clear();
-    for pod in persisted
-        .tasks
-        .iter_mut()
-        .filter_map(|task| task.pod.as_mut())
-    {
-        let pod = Arc::make_mut(pod);
-        pod.token = None;
-        pod.audience_tokens.clear();
-    }
-    persisted
 }
 
 fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
@@ -259,9 +226,12 @@ pub(crate) async fn persist_loop(
         let records = PersistedTasks {
             tasks: statuses.records().into_iter().collect(),
         };
-        let to_write = newest.clone().filter(|_| is_changed);
+        let is_last = stopping || stop.is_cancelled();
+        let current = newest.clone();
         let store = store.clone();
         let done = tokio::task::spawn_blocking(move || {
+            let is_outdated = is_last && store.end_changes();
+            let to_write = current.filter(|_| is_changed || is_outdated);
             let saved = to_write.map_or(Ok(true), |it| store.write_assignment(&it));
             let recorded = store.write(TASKS, &records);
             saved.and_then(|is_final| recorded.map(|()| is_final))
@@ -275,7 +245,7 @@ pub(crate) async fn persist_loop(
         if !is_incomplete {
             written = newest;
         }
-        if stopping || stop.is_cancelled() {
+        if is_last {
             return;
         }
     }

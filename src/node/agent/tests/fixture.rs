@@ -259,7 +259,7 @@ impl Fixture {
     pub(crate) fn remove_task(&mut self, task: TaskId) {
         self.tasks.retain(|known| known.id != task);
         for network in &mut self.networks {
-            for service in &mut network.services {
+            for service in network.services.iter_mut().map(Arc::make_mut) {
                 service.endpoints.retain(|endpoint| endpoint.task != task);
             }
         }
@@ -268,7 +268,7 @@ impl Fixture {
     /// Marks a task's endpoints as serving.
     pub(crate) fn set_serving(&mut self, task: TaskId) {
         for network in &mut self.networks {
-            for service in &mut network.services {
+            for service in network.services.iter_mut().map(Arc::make_mut) {
                 for endpoint in &mut service.endpoints {
                     endpoint.serving |= endpoint.task == task;
                 }
@@ -367,11 +367,11 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
         .iter_mut()
         .find(|known| known.service == service);
     match known {
-        Some(known) => known.endpoints.push(endpoint),
+        Some(known) => Arc::make_mut(known).endpoints.push(endpoint),
         None => {
             let host = u8::try_from(100 + network.services.len()).expect("few services");
             let third = network.subnet.base().octets()[2];
-            network.services.push(NetworkService {
+            network.services.push(Arc::new(NetworkService {
                 service,
                 name: format!("web{}", network.services.len()),
                 aliases: Vec::new(),
@@ -387,7 +387,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 inherited_addresses: Vec::new(),
                 stack: None,
                 namespace: String::new(),
-            });
+            }));
         }
     }
 }

@@ -169,7 +169,7 @@ mod tests {
             .networks
             .iter_mut()
             .flat_map(|it| &mut it.services);
-        for endpoint in services.flat_map(|it| &mut it.endpoints) {
+        for endpoint in services.flat_map(|it| &mut std::sync::Arc::make_mut(it).endpoints) {
             endpoint.serving = endpoint.task == task;
         }
         assert!(is_only_backend(&assignment, task));

@@ -21,8 +21,8 @@ const COST_PER_OBJECT: Duration = Duration::from_micros(5);
 /// What a pass is charged for each assignment that it sends. A change that concerns every node, such
 /// as a join, is then sent to 1,000 nodes at most twice a second.
 const COST_PER_ASSIGNMENT: Duration = Duration::from_micros(500);
-/// Each round of a replica changes two assignments, which list all of their nodes' replicas. They are
-/// sent at most once in this time for each protected volume, or the cost would be quadratic.
+/// Each round of a replica changes two assignments, whose nodes then go through all of their replicas. They
+/// are sent at most once in this time for each protected volume, or the cost would be quadratic.
 const ROUNDS_INTERVAL_PER_VOLUME: Duration = Duration::from_millis(3);
 /// Less than the time for which a holder waits until its round is recorded.
 const ROUNDS_INTERVAL_MAX: Duration = Duration::from_secs(3);
@@ -145,10 +145,11 @@ impl Assigner {
         }
     }
 
-    /// Queues the assignments of `nodes`, after changes that affect neither the others nor the cache.
+    /// Queues the assignments of `nodes`, after changes that affect neither the others nor the shared tables.
     fn assign_only(&mut self, nodes: &BTreeSet<NodeId>, state: &State, sessions: &mut Sessions) {
         self.index = state.index();
         self.stamp.revision += 1;
+        self.cache.update_volumes(state);
         for node in nodes {
             match self.cache.assignment(state, *node, self.stamp) {
                 Some(assignment) => {

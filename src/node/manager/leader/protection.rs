@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_net::critical::SpawnCritical as _;
-use swarmr_plan::plan_protection;
+use swarmr_plan::ProtectionPlanner;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::protection::{
     BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport,
@@ -22,7 +22,7 @@ use crate::store::{LocalProposeError, Store};
 
 const PLANNING: &str = "planning replicas and backups";
 const RECORDING: &str = "recording the results of replicas and backups";
-/// The minimum time between two passes, each of which reads all services.
+/// The minimum time between two passes. After a change of a node, a pass reads all protected volumes.
 const PASS_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a change that should not concern volumes may go without a pass.
 const UNRELATED_WAIT: Duration = Duration::from_secs(30);
@@ -43,10 +43,11 @@ const MISSING_IMAGES_MAX: usize = 16;
 /// Plans whenever the state changes or a timer expires. Ends when the store is closed.
 pub(super) async fn plan(store: Store, failures: Failures) {
     let mut states = store.watch();
+    let mut planner = ProtectionPlanner::default();
     loop {
         let state = states.borrow_and_update().clone();
         let now = store.cluster_time(&state);
-        let planned = plan_protection(&state, now);
+        let planned = planner.plan(&state, now);
         if planned.changes.is_empty() {
             failures.clear(PLANNING);
             let wait = planned.wake_at.map_or(IDLE_WAIT, |at| (at - now).to_std());
@@ -56,7 +57,7 @@ pub(super) async fn plan(store: Store, failures: Failures) {
         } else if store.raft().read_barrier().await.is_ok() {
             // Decide only on a state that includes all earlier leaders' changes.
             let state = store.state();
-            let planned = plan_protection(&state, store.cluster_time(&state));
+            let planned = planner.plan(&state, store.cluster_time(&state));
             propose_plan(&store, planned.changes, &failures).await;
         }
         sleep(PASS_INTERVAL).await;

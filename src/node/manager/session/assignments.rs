@@ -5,8 +5,9 @@ use std::sync::Arc;
 use anyhow::{anyhow, bail};
 use bytes::Bytes;
 use swarmr_protocol::ASSIGNMENT_BYTES_MAX;
-use swarmr_protocol::session::ToAgent;
+use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_spec::NodeId;
+use swarmr_state::Feature;
 use swarmr_state::assignment::{AssignmentDelta, AssignmentParts, TableVersion};
 use swarmr_state::encoding::codec;
 use tokio::sync::{mpsc, watch};
@@ -22,16 +23,48 @@ pub(super) fn activity(node: NodeId) -> String {
     format!("sending tasks to node {node}")
 }
 
-/// Sends `frames` the node's newest assignment whenever the previous one has been taken. `offered`
-/// are the tables that the agent has. Returns when the leader closes the session.
+/// What the first message of a session says about its agent. The state may describe an earlier process,
+/// of another release.
+#[derive(Debug, Default)]
+pub(super) struct Recipient {
+    /// The tables that the agent has.
+    offered: Vec<TableVersion>,
+    reads_volume_deltas: bool,
+}
+
+impl Recipient {
+    pub(super) fn of(hello: &ToManager) -> Self {
+        match hello {
+            ToManager::Hello {
+                tables,
+                description,
+                ..
+            } => Self {
+                offered: tables.clone(),
+                reads_volume_deltas: description.supports(Feature::VolumeDeltas),
+            },
+            _ => Self::default(),
+        }
+    }
+
+    fn adapt(&self, mut assignment: Arc<AssignmentParts>) -> Arc<AssignmentParts> {
+        if !self.reads_volume_deltas {
+            Arc::make_mut(&mut assignment).inline_volumes();
+        }
+        assignment
+    }
+}
+
+/// Sends `frames` the node's newest assignment whenever the previous one has been taken. Returns when the
+/// leader closes the session.
 pub(super) async fn stream(
     node: NodeId,
-    offered: Vec<TableVersion>,
+    recipient: Recipient,
     mut assignments: watch::Receiver<Option<Arc<AssignmentParts>>>,
     frames: mpsc::Sender<Bytes>,
     leader: &LeaderHandle,
 ) {
-    let offered: Arc<[TableVersion]> = offered.into();
+    let recipient = Arc::new(recipient);
     let mut sent: Option<Arc<AssignmentParts>> = None;
     while assignments.changed().await.is_ok() {
         // With many sessions the wait is long, and the assignment may be replaced meanwhile.
@@ -40,22 +73,23 @@ pub(super) async fn stream(
             continue;
         };
         let old = sent.clone();
-        let new = newest.clone();
-        let offered = offered.clone();
+        let recipient = recipient.clone();
         let tables = leader.tables.clone();
         let encoded = thread.run(move || {
-            match old {
-                Some(old) => chunks(&AssignmentDelta::between(Some(&old), &new)),
+            let new = recipient.adapt(newest);
+            let delta = match old {
+                Some(old) => AssignmentDelta::between(Some(&old), &new),
                 None => {
                     // A copy, so that the leader's loop is not blocked while tables are hashed.
                     let known = tables.borrow().clone();
-                    chunks(&AssignmentDelta::resuming(&offered, &known, &new))
+                    AssignmentDelta::resuming(&recipient.offered, &known, &new)
                 }
-            }
+            };
+            chunks(&delta).map(|encoded| (new, encoded))
         });
         let encoded = encoded.await;
         match encoded.unwrap_or_else(|| Err(anyhow!("internal error"))) {
-            Ok(encoded) => {
+            Ok((newest, encoded)) => {
                 leader.failures.clear(&activity(node));
                 sent = Some(newest);
                 for frame in encoded {

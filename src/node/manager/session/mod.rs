@@ -88,9 +88,10 @@ pub(crate) async fn serve(
     let Some(hello) = first_message(&mut receiver, node, &handle).await else {
         return;
     };
-    let (tables, held) = match &hello {
-        ToManager::Hello { tables, held, .. } => (tables.clone(), held.as_ref()),
-        _ => (Vec::new(), None),
+    let recipient = assignments::Recipient::of(&hello);
+    let held = match &hello {
+        ToManager::Hello { held, .. } => held.as_ref(),
+        _ => None,
     };
     if let Some(known) = store.state().node(node) {
         let caller = Caller {
@@ -150,7 +151,7 @@ pub(crate) async fn serve(
     let time_request = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
-        () = assignments::stream(node, tables, assigned, frames, &handle) => "closed by the leader",
+        () = assignments::stream(node, recipient, assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &time_request) => ended,
         ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_shift) => ended,
         () = handle.inbox.closed() => "leadership changed",

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::protection::{ProtectionSpec, Setting};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{Service, State};
+use swarmr_state::{Service, ServiceFeature, State};
 
 use super::copies;
+use super::scope::Scope;
 
 /// A service's mount of a volume.
 #[derive(Debug)]
@@ -24,7 +25,7 @@ struct References<'a> {
     settings: BTreeMap<String, ProtectionSpec>,
 }
 
-/// The services and claims of all volumes, found in one scan.
+/// The services and claims of the volumes in a scope, found in one scan.
 #[derive(Debug, Default)]
 pub(super) struct Users<'a> {
     volumes: BTreeMap<String, References<'a>>,
@@ -35,13 +36,13 @@ pub(super) struct Users<'a> {
 }
 
 impl<'a> Users<'a> {
-    pub(super) fn of(state: &'a State) -> Self {
+    pub(super) fn of(state: &'a State, scope: &Scope) -> Self {
         let mut users = Self::default();
-        for (name, settings) in state.claimed_settings() {
+        for (name, settings) in scope.claims(state) {
             let references = users.volumes.entry(name.clone()).or_default();
             references.settings.insert(name, settings.clone());
         }
-        for service in state.services().filter(|it| it.spec.has_named_volumes()) {
+        for service in scope.services(state) {
             for slot in state.declared_volumes(service) {
                 let bound = slot.iter().filter(|it| {
                     it.used.nodes.is_none()
@@ -54,7 +55,7 @@ impl<'a> Users<'a> {
                 for pair in bound.windows(2) {
                     users.link(state, pair[0], pair[1]);
                 }
-                for declared in slot {
+                for declared in slot.into_iter().filter(|it| scope.contains(&it.used.name)) {
                     let references = users.volumes.entry(declared.used.name).or_default();
                     references.mounts.push(Mounted {
                         service,
@@ -68,9 +69,9 @@ impl<'a> Users<'a> {
                 }
             }
         }
-        users.add_binds(state);
+        users.add_binds(state, scope);
         // A volume that nothing mounts stays in its group, so that a stack can be deployed again.
-        for record in state.protections() {
+        for record in scope.records(state) {
             if users.mounts(&record.name).is_empty() {
                 for companion in &record.companions {
                     users.link(state, &record.name, companion);
@@ -80,11 +81,14 @@ impl<'a> Users<'a> {
         users
     }
 
-    fn add_binds(&mut self, state: &'a State) {
-        for service in state.services() {
+    fn add_binds(&mut self, state: &'a State, scope: &Scope) {
+        for service in state.services_with(ServiceFeature::Protection) {
             for (mount, policy) in service.spec.backed_up_binds() {
                 let name = service.spec.bind_backup_name(&mount.target);
-                if self.volumes.contains_key(&name) || state.has_volume_data(&name) {
+                if !scope.contains(&name)
+                    || self.volumes.contains_key(&name)
+                    || state.has_volume_data(&name)
+                {
                     continue;
                 }
                 let settings = ProtectionSpec {
@@ -174,10 +178,14 @@ impl<'a> Users<'a> {
 }
 
 /// Returns the changes that bring the volumes' records up to date.
-pub(super) fn declarations(state: &State, users: &Users<'_>) -> Vec<PlannedProtection> {
+pub(super) fn declarations(
+    state: &State,
+    scope: &Scope,
+    users: &Users<'_>,
+) -> Vec<PlannedProtection> {
     let mut changes = Vec::new();
     let mut protected = BTreeSet::new();
-    for record in state.protections() {
+    for record in scope.records(state) {
         let name = record.name.as_str();
         if state.has_volume_data(name) || users.volumes.contains_key(name) {
             protected.insert(name);
@@ -195,8 +203,7 @@ pub(super) fn declarations(state: &State, users: &Users<'_>) -> Vec<PlannedProte
         .cluster()
         .is_some_and(|it| it.spec.backup_policy().is_some())
     {
-        let bound = state.volumes().filter(|it| it.binding.is_some());
-        protected.extend(bound.map(|it| it.name.as_str()));
+        protected.extend(scope.bound_volumes(state));
         let names = users.volumes.keys().map(String::as_str);
         protected.extend(names.filter(|name| !copies::in_use(state, users, name).is_empty()));
     }

@@ -5,18 +5,24 @@ mod copies;
 mod groups;
 mod operation;
 mod replicas;
+mod scope;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::assignment::{ChangeExtent, VolumeWatch};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
 use swarmr_state::{Rejected, ServiceFeature, State};
 
 use self::groups::Users;
+use self::replicas::Chooser;
+use self::scope::Scope;
 
 /// How often a node that may still come back is checked again.
 const RECHECK_INTERVAL: Nanos = Nanos::from_secs(10);
 
-/// The result of one pass over all protected volumes.
+/// The result of one pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProtectionPlan {
     pub changes: Vec<PlannedProtection>,
@@ -30,58 +36,130 @@ impl ProtectionPlan {
     }
 }
 
-/// Returns the changes that are due. The caller applies them, and plans again until there are none.
-pub fn plan_protection(state: &State, now: Timestamp) -> ProtectionPlan {
-    let now = now.max(state.clock());
-    let mut plan = ProtectionPlan::default();
-    if is_in_use(state) {
-        plan = plan_volumes(state, now);
+/// Plans only the groups whose inputs have changed, or whose time has come. Its plans equal those of a new
+/// planner, which looks at all of them.
+#[derive(Debug, Default)]
+pub struct ProtectionPlanner {
+    watch: VolumeWatch,
+    /// The volumes to plan in the next pass, even if nothing changes. `None` stands for all.
+    unsettled: Option<BTreeSet<String>>,
+    /// When to plan each group again, by its first volume.
+    timers: BTreeMap<String, Timestamp>,
+    planned_at: Timestamp,
+    planned_volumes: usize,
+}
+
+impl ProtectionPlanner {
+    /// Returns the changes that are due. The caller applies them, and plans again until there are none.
+    pub fn plan(&mut self, state: &State, now: Timestamp) -> ProtectionPlan {
+        let now = now.max(state.clock());
+        let mut plan = ProtectionPlan::default();
+        if is_in_use(state) {
+            plan = self.plan_volumes(state, now);
+        } else {
+            *self = Self::default();
+        }
+        operation::advance(state, now, &mut plan);
+        plan
     }
-    operation::advance(state, now, &mut plan);
+
+    /// Returns how many protected volumes the last pass has looked at.
+    pub const fn planned_volumes(&self) -> usize {
+        self.planned_volumes
+    }
+
+    fn next_scope(&mut self, state: &State, now: Timestamp) -> Scope {
+        let changes = self.watch.changes_until(state);
+        if changes.extent != ChangeExtent::Named || now < self.planned_at {
+            self.unsettled = None;
+        }
+        self.planned_at = now;
+        let Some(unsettled) = &mut self.unsettled else {
+            return Scope::All;
+        };
+        unsettled.extend(changes.names);
+        let due = self.timers.iter().filter(|(_, at)| **at <= now);
+        unsettled.extend(due.map(|(name, _)| name.clone()));
+        Scope::around(state, unsettled)
+    }
+
+    fn plan_volumes(&mut self, state: &State, now: Timestamp) -> ProtectionPlan {
+        let scope = self.next_scope(state, now);
+        let records = scope.records(state);
+        self.planned_volumes = records.len();
+        let mut plan = ProtectionPlan::default();
+        let users = Users::of(state, &scope);
+        plan.changes = groups::declarations(state, &scope, &users);
+        plan.changes.extend(
+            records
+                .iter()
+                .filter_map(|it| copies::change(state, &users, it)),
+        );
+        if !plan.changes.is_empty() {
+            // The other steps read the settings and groups from the state.
+            return plan;
+        }
+        self.timers.retain(|name, _| !scope.contains(name));
+        let unsettled = self.unsettled.insert(BTreeSet::new());
+        let mut chooser = Chooser::new(state, &users, now);
+        for record in records {
+            let companion = record.companions.first();
+            if companion.is_some_and(|it| *it < record.name) {
+                continue;
+            }
+            let own = plan_group(state, &users, &mut chooser, record, now);
+            // The changes may never be committed.
+            if !own.changes.is_empty() || has_unavailable_node(state, record) {
+                unsettled.insert(record.name.clone());
+            }
+            if let Some(at) = own.wake_at {
+                self.timers.insert(record.name.clone(), at);
+            }
+            plan.changes.extend(own.changes);
+        }
+        plan.wake_at = self.timers.values().min().copied();
+        backups::share_snapshots(state, &mut plan);
+        backups::schedule_cluster(state, now, &mut plan);
+        plan
+    }
+}
+
+fn plan_group(
+    state: &State,
+    users: &Users<'_>,
+    chooser: &mut Chooser<'_>,
+    first: &VolumeProtection,
+    now: Timestamp,
+) -> ProtectionPlan {
+    let mut plan = ProtectionPlan::default();
+    let failover_problem = fail_over(state, &first.name, now, &mut plan);
+    let shortage = chooser.choose(first, &mut plan);
+    let group_problem = failover_problem.or(shortage);
+    let group = first.group();
+    for member in group.iter().filter_map(|name| state.protection(name)) {
+        backups::schedule_volume(state, member, now, &mut plan);
+        let problem = obstacle(state, users, member)
+            .or_else(|| group_problem.clone())
+            .or_else(|| users.conflict(member));
+        if problem != member.problem {
+            let volume = member.name.clone();
+            plan.changes
+                .push(PlannedProtection::SetProblem { volume, problem });
+        }
+    }
     plan
 }
 
-fn plan_volumes(state: &State, now: Timestamp) -> ProtectionPlan {
-    let mut plan = ProtectionPlan::default();
-    let users = Users::of(state);
-    plan.changes = groups::declarations(state, &users);
-    plan.changes.extend(
+/// Returns whether a group's node or one of its holders takes no tasks. Its plan may then depend on the
+/// time and, for a failover, on the room on all nodes.
+fn has_unavailable_node(state: &State, first: &VolumeProtection) -> bool {
+    let holders = first.replicas.keys().copied();
+    let mut nodes = holders.chain(state.volume_node(&first.name));
+    nodes.any(|id| {
         state
-            .protections()
-            .filter_map(|it| copies::change(state, &users, it)),
-    );
-    if !plan.changes.is_empty() {
-        // The other steps read the settings and groups from the state.
-        return plan;
-    }
-    let mut chooser = replicas::Chooser::new(state, &users, now);
-    for record in state.protections() {
-        if record
-            .companions
-            .first()
-            .is_some_and(|it| *it < record.name)
-        {
-            continue;
-        }
-        let failover_problem = fail_over(state, &record.name, now, &mut plan);
-        let shortage = chooser.choose(record, &mut plan);
-        let group_problem = failover_problem.or(shortage);
-        let group = record.group();
-        for member in group.iter().filter_map(|name| state.protection(name)) {
-            backups::schedule_volume(state, member, now, &mut plan);
-            let problem = obstacle(state, &users, member)
-                .or_else(|| group_problem.clone())
-                .or_else(|| users.conflict(member));
-            if problem != member.problem {
-                let volume = member.name.clone();
-                plan.changes
-                    .push(PlannedProtection::SetProblem { volume, problem });
-            }
-        }
-    }
-    backups::share_snapshots(state, &mut plan);
-    backups::schedule_cluster(state, now, &mut plan);
-    plan
+            .node(id)
+            .is_none_or(|it| !it.takes_tasks() || !it.responds())
+    })
 }
 
 fn is_in_use(state: &State) -> bool {

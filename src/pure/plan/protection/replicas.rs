@@ -24,8 +24,9 @@ pub(super) struct Chooser<'a> {
     state: &'a State,
     users: &'a Users<'a>,
     now: Timestamp,
-    /// The number of replicas on each node, including those chosen in this pass.
-    replica_counts: BTreeMap<NodeId, usize>,
+    /// The number of replicas on each node, including those chosen in this pass. `None` until a holder
+    /// has to be chosen.
+    replica_counts: Option<BTreeMap<NodeId, usize>>,
 }
 
 /// The holders of a group.
@@ -36,16 +37,12 @@ struct Holders {
 }
 
 impl<'a> Chooser<'a> {
-    pub(super) fn new(state: &'a State, users: &'a Users<'a>, now: Timestamp) -> Self {
-        let mut replica_counts = BTreeMap::new();
-        for node in state.protections().flat_map(|it| it.replicas.keys()) {
-            *replica_counts.entry(*node).or_default() += 1;
-        }
+    pub(super) const fn new(state: &'a State, users: &'a Users<'a>, now: Timestamp) -> Self {
         Self {
             state,
             users,
             now,
-            replica_counts,
+            replica_counts: None,
         }
     }
 
@@ -173,15 +170,16 @@ impl<'a> Chooser<'a> {
                 .nodes()
                 .filter(|it| !holders.active.contains(&it.id) && !failed.contains(&it.id))
                 .filter(|it| is_eligible(it));
+            let counts = (self.replica_counts).get_or_insert_with(|| count_replicas(state));
             let best = candidates.min_by_key(|node| {
                 let in_zone = zones.iter().filter(|it| **it == zone(node)).count();
-                (in_zone, self.replica_counts.get(&node.id).copied())
+                (in_zone, counts.get(&node.id).copied())
             });
             let Some(node) = best.map(|it| it.id) else {
                 break;
             };
             holders.active.insert(node);
-            *self.replica_counts.entry(node).or_default() += members.len();
+            *counts.entry(node).or_default() += members.len();
         }
         for node in failed {
             if holders.active.len() < copies {
@@ -222,6 +220,14 @@ impl<'a> Chooser<'a> {
             && !node.takes_tasks()
             && (is_recent || node.is_expected_back(self.now))
     }
+}
+
+fn count_replicas(state: &State) -> BTreeMap<NodeId, usize> {
+    let mut counts = BTreeMap::new();
+    for node in state.protections().flat_map(|it| it.replicas.keys()) {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
 }
 
 /// Returns the holder with the newest snapshot on which the scheduler would run a group's tasks, if an

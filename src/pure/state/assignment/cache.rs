@@ -22,7 +22,8 @@ use super::selector_tables::SelectorCache;
 use super::shared_tables::{SharedTable, SharedTables};
 use super::spec_counts::SpecCounts;
 use super::tasks::can_be_omitted;
-use super::{AssignmentParts, ClusterSettings, Stamp, volume_lists};
+use super::volume_cache::VolumeCache;
+use super::{AssignmentParts, ClusterSettings, Stamp};
 use crate::objects::selector::route_id;
 use crate::{State, Task};
 
@@ -47,6 +48,7 @@ pub struct AssignmentCache {
     policies: PolicyCache,
     pods: PodContext,
     releases: RunningReleases,
+    volumes: VolumeCache,
 }
 
 #[derive(Debug, Default)]
@@ -64,7 +66,7 @@ impl AssignmentCache {
     }
 
     /// Updates the tables to `state`. `drained` is as for [`State::assignment`]. The cost is
-    /// proportional to the nodes, stacks and protected volumes, plus the tasks of the services and nodes that
+    /// proportional to the nodes and stacks, plus the tasks and volumes of the services and nodes that
     /// changed.
     pub fn update(&mut self, state: &State, drained: &BTreeSet<TaskId>) {
         // Adopted objects change their namespace without being written.
@@ -106,12 +108,7 @@ impl AssignmentCache {
             set(&mut tables.selectors, name, selector.map(Arc::new));
         }
         self.policies.update(&old, state);
-        let volumes = volume_lists::updated(
-            take(&mut self.settings.volumes),
-            &old,
-            state,
-            &changes.services,
-        );
+        self.update_volumes(state);
         self.update_routes_and_ports(state, &mut changes);
         let transitional = self
             .routes_in_transition
@@ -142,9 +139,15 @@ impl AssignmentCache {
             set(&mut self.routing.passwords, name, passwords);
         }
         self.networks.update(&old, state);
-        self.settings = state.cluster_settings(volumes);
+        self.settings = state.cluster_settings();
         let revoked = take(&mut self.settings.trust.revoked);
         self.lists.update(state, revoked);
+    }
+
+    /// Updates only the copies, replicas and backups, which suffices after changes that
+    /// `Touched::assignments` does not count.
+    pub fn update_volumes(&mut self, state: &State) {
+        self.volumes.update(state);
     }
 
     /// Returns the assignment of `node`, or `None` if it is not in the cluster. `state` must be that
@@ -154,8 +157,14 @@ impl AssignmentCache {
         let own = self.nodes.get(&node).unwrap_or(&none);
         let networks = self.networks.joined_by(node);
         let has_tunnel = networks.values().any(|it| it.is_encrypted());
-        let mut settings =
-            state.assignment_without_tables(node, &own.counts, &self.settings, has_tunnel)?;
+        let volumes = self.volumes.of_node(node);
+        let mut settings = state.assignment_without_tables(
+            node,
+            &own.counts,
+            &volumes,
+            &self.settings,
+            has_tunnel,
+        )?;
         settings.former_networks = self.networks.left_by(node);
         let routing = match settings.routing.settings {
             Some(_) => self.routing.clone(),
@@ -168,6 +177,7 @@ impl AssignmentCache {
             files: take(&mut settings.files),
             settings,
             own: own.tables.clone(),
+            volumes: volumes.tables,
             nodes: if has_tunnel {
                 self.lists.clone()
             } else {

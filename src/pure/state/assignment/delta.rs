@@ -15,6 +15,7 @@ use super::routing_tables::RoutingDelta;
 use super::shared_tables::{BaseTables, SharedTables, TableVersion};
 use super::splice::{Splice, diff, patch};
 use super::tasks::SpecKey;
+use super::volume_tables::VolumeDelta;
 use super::{
     AssignedFile, AssignedSpec, AssignedTask, Assignment, AssignmentParts, PublishedPort, Stamp,
 };
@@ -49,6 +50,9 @@ pub struct AssignmentDelta {
     /// In the first of a session, the tables that the agent keeps from its previous session.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     kept: Vec<TableVersion>,
+    /// Nodes of 0.3.0 would ignore it; see [`AssignmentParts::inline_volumes`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    volumes: VolumeDelta,
 }
 
 /// A delta was applied to another assignment than the one it was computed from.
@@ -89,6 +93,7 @@ impl AssignmentDelta {
     fn compute(old: Option<&AssignmentParts>, base: &BaseTables, new: &AssignmentParts) -> Self {
         let own = old.map(|it| it.own.clone()).unwrap_or_default();
         let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
+        let volumes = old.map(|it| it.volumes.clone()).unwrap_or_default();
         let changed = new.networks.iter().filter_map(|(id, tables)| {
             let before = base.networks.get(id);
             (before != Some(tables))
@@ -115,6 +120,7 @@ impl AssignmentDelta {
             nodes: NodeListsDelta::between(&base.nodes, &new.nodes),
             left_networks: left.copied().collect(),
             kept: Vec::new(),
+            volumes: VolumeDelta::between(&volumes, &new.volumes),
         }
     }
 
@@ -151,6 +157,7 @@ impl AssignmentDelta {
         } = base;
         let own = old.map(|it| it.own.clone()).unwrap_or_default();
         let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
+        let volumes = old.map(|it| it.volumes.clone()).unwrap_or_default();
         let settings = match self.settings {
             Some(settings) => *settings,
             None => old?.settings.clone(),
@@ -177,6 +184,7 @@ impl AssignmentDelta {
                 specs: self.specs.patch(&own.specs, spec)?,
                 tasks: self.tasks.patch(&own.tasks, task)?,
             },
+            volumes: self.volumes.patch(&volumes)?,
             published: self.published.patch(&published, ports)?,
             policies: self.policies.patch(&policies, |it| it.patch(&policies))?,
             routing: match self.routing {

@@ -91,7 +91,7 @@ impl Assignment {
 
     fn services_on(&self, network: NetworkId) -> impl Iterator<Item = &NetworkService> {
         let networks = self.networks.iter().filter(move |it| it.id == network);
-        networks.flat_map(|it| &it.services)
+        networks.flat_map(|it| &it.services).map(|it| &**it)
     }
 
     fn selectors_on(&self, network: NetworkId) -> impl Iterator<Item = &AssignedSelector> {

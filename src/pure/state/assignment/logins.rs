@@ -9,8 +9,8 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec};
 
 use super::spec_counts::SpecCounts;
+use super::volume_cache::NodeVolumes;
 use crate::State;
-use crate::objects::protection::ProtectionIndex;
 use crate::objects::registry::Credential;
 use crate::objects::registry_auth::registries;
 use crate::objects::service::Service;
@@ -27,6 +27,14 @@ pub struct AssignedLogin {
     pub helper: Option<String>,
 }
 
+impl Service {
+    /// Returns whether [`State::own_login`] can find credentials for `spec`, one of its specs.
+    pub(super) fn has_registry_credentials(&self, spec: &ServiceSpec) -> bool {
+        let mut workloads = spec.workload().into_iter().chain(self.spec.workload());
+        !self.logins.is_empty() || workloads.any(|workload| !workload.pull_secrets.is_empty())
+    }
+}
+
 impl State {
     /// Returns the credentials for tasks that have no container yet or may create more, or that
     /// may come to `node` with a volume: the service's own, and then the cluster's. Nodes of older
@@ -35,7 +43,7 @@ impl State {
         &self,
         node: NodeId,
         specs: &SpecCounts,
-        protection: &ProtectionIndex,
+        volumes: &NodeVolumes,
     ) -> Vec<AssignedLogin> {
         let debugged = self.specs_with_ephemeral(node);
         let mut logins = BTreeMap::new();
@@ -54,7 +62,14 @@ impl State {
             let volumes = volume_move.volumes.keys();
             volumes.flat_map(move |volume| self.incoming_specs(volume_move, volume, node))
         });
-        let incoming = incoming.chain(self.standby_specs(node, protection));
+        let standby = if self.registries.is_empty() {
+            &volumes.authenticated
+        } else {
+            &volumes.standby
+        };
+        let standby = standby.values().flatten();
+        let incoming =
+            incoming.chain(standby.filter_map(|id| Some((*id, &*self.service(*id)?.spec))));
         let debugged = debugged.iter().map(|(service, spec)| (*service, &**spec));
         for (service, spec) in waiting.chain(pods).chain(incoming).chain(debugged) {
             let Some(service) = self.services.get(&service) else {

@@ -34,11 +34,14 @@ mod routing;
 mod routing_tables;
 mod selector_tables;
 mod selectors;
+mod shared_lists;
 mod shared_tables;
 mod spec_counts;
 mod splice;
 mod tasks;
-mod volume_lists;
+mod volume_cache;
+mod volume_changes;
+mod volume_tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -54,7 +57,8 @@ use crate::objects::level::ClusterVersion;
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::members::ClusterMembers;
 use crate::objects::node::Node;
-use crate::objects::protection::{AssignedProtection, ProtectionIndex};
+use crate::objects::protection::AssignedProtection;
+use crate::objects::stack_snapshot::AssignedSnapshot;
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::tunnel::AssignedTunnel;
@@ -63,6 +67,7 @@ use crate::{Feature, State};
 use network_tables::NetworkTables;
 use spec_counts::SpecCounts;
 use tasks::can_be_omitted;
+use volume_cache::{NodeVolumes, VolumeCache};
 
 pub use cache::AssignmentCache;
 pub use delta::{AssignmentDelta, DeltaMismatch};
@@ -76,8 +81,10 @@ pub use policies::{AddressBlock, AssignedPolicy, AssignedRule, PortRange};
 pub use published::PublishedPort;
 pub use routing::{AssignedCertificate, AssignedRoute, AssignedRouting, RouteBackend};
 pub use selectors::{AssignedSelector, AssignedSelectorPort, SelectorMember};
+pub use shared_lists::{ListChanges, SplitAssignment};
 pub use shared_tables::{SharedTables, TableVersion};
 pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, DesiredPhase};
+pub use volume_changes::{ChangeExtent, VolumeChanges, VolumeWatch};
 
 /// Orders assignments by the leader's term, then by revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -208,8 +215,7 @@ struct ClusterSettings {
     managers: Vec<ManagerAddr>,
     trust: AssignedTrust,
     kubernetes_api: Vec<SocketAddr>,
-    volumes: BTreeMap<NodeId, Vec<AssignedVolume>>,
-    protection: ProtectionIndex,
+    snapshots: BTreeMap<NodeId, Vec<AssignedSnapshot>>,
     entry_point: AssignedEntryPoint,
     maintenance: BTreeSet<ServiceId>,
 }
@@ -259,8 +265,13 @@ impl State {
         let joined = self.networks().filter(|it| it.gateway(node).is_some());
         let joined: Vec<_> = joined.collect();
         let has_tunnel = joined.iter().any(|it| it.spec.is_encrypted());
-        let shared = self.cluster_settings(self.assigned_volumes());
-        let rest = self.assignment_without_tables(node, &specs, &shared, has_tunnel)?;
+        let shared = self.cluster_settings();
+        let mut volumes = VolumeCache::default();
+        volumes.update(self);
+        let volumes = volumes.of_node(node);
+        let mut rest =
+            self.assignment_without_tables(node, &specs, &volumes, &shared, has_tunnel)?;
+        volumes.tables.append_to(&mut rest);
         let pods = self.pod_context();
         let mut assignment = Assignment {
             stamp,
@@ -295,7 +306,7 @@ impl State {
             let mut tables = NetworkTables::default();
             tables.update(self, network);
             assignment.networks.push(AssignedNetwork {
-                services: self.services_on(network),
+                services: Vec::from_iter(self.services_on(network).into_iter().map(Arc::new)),
                 held: self.live_task_addresses_on(network),
                 ..tables.assemble(node)?
             });
@@ -308,14 +319,13 @@ impl State {
         Some(assignment)
     }
 
-    fn cluster_settings(&self, volumes: volume_lists::VolumeLists) -> ClusterSettings {
+    fn cluster_settings(&self) -> ClusterSettings {
         let listeners = self.kubernetes_listeners().into_iter();
         ClusterSettings {
             managers: self.manager_addrs(),
             trust: self.cluster().map(|it| it.trust(self)).unwrap_or_default(),
             kubernetes_api: listeners.map(|it| it.1).collect(),
-            volumes,
-            protection: self.protection_index(),
+            snapshots: self.assigned_snapshots(),
             entry_point: self.assigned_entry_point(),
             maintenance: self.services_in_maintenance(),
         }
@@ -328,6 +338,7 @@ impl State {
         &self,
         node: NodeId,
         specs: &SpecCounts,
+        volumes: &NodeVolumes,
         shared: &ClusterSettings,
         has_tunnel: bool,
     ) -> Option<Assignment> {
@@ -342,8 +353,12 @@ impl State {
             local_networks: self.assigned_local_networks(node, specs),
             attachments: self.attachments.get(&node).cloned(),
             volume_transfers: self.assigned_transfers(node),
-            volumes: shared.volumes.get(&node).cloned().unwrap_or_default(),
-            protection: self.assigned_protection(node, &shared.protection),
+            volumes: Vec::new(),
+            protection: AssignedProtection {
+                backups: self.assigned_backups(node, volumes.due.iter()),
+                snapshots: shared.snapshots.get(&node).cloned().unwrap_or_default(),
+                ..AssignedProtection::default()
+            },
             volume_retention: cluster
                 .level
                 .supports(Feature::VolumeRetention)
@@ -373,7 +388,7 @@ impl State {
                 kubernetes: cluster.spec.kubernetes_api().map(|it| it.port),
             },
             node_addresses6: Vec::new(),
-            logins: self.assigned_logins(node, specs, &shared.protection),
+            logins: self.assigned_logins(node, specs, volumes),
             former_networks: Vec::new(),
             kubernetes_api: if self.is_on_pod_network(node) {
                 shared.kubernetes_api.clone()

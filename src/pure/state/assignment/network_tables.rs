@@ -9,7 +9,6 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::{NetworkId, NodeId, ServiceId};
 
 use super::map_delta::MapDelta;
-use super::parts::copies;
 use super::selector_tables::{SelectorDelta, SelectorTable};
 use super::splice::{SharedList, Splice, diff, diff_shared, patch, patch_shared, replace_shared};
 use super::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer};
@@ -80,7 +79,7 @@ impl NetworkTables {
             peers: peers.collect(),
             peer_sources: others.flat_map(|it| &it.sources).copied().collect(),
             containers: self.containers.to_vec(),
-            services: copies(self.services.values()),
+            services: self.services.values().cloned().collect(),
             held: self.held.keys().copied().collect(),
             ..self.settings.as_deref()?.clone()
         })

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network::Subnet;
@@ -46,7 +47,7 @@ pub struct AssignedNetwork {
     #[serde(default)]
     pub encrypted: bool,
     pub peers: Vec<Peer>,
-    pub services: Vec<NetworkService>,
+    pub services: Vec<Arc<NetworkService>>,
     /// The addresses of tasks that have not ended and may still be reachable. Established
     /// connections to these tasks are kept, even if the tasks accept no new ones.
     pub held: Vec<Ipv4Addr>,

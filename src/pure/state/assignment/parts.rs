@@ -14,6 +14,7 @@ use super::node_lists::NodeLists;
 use super::policy_tables::PolicyTable;
 use super::routing_tables::RoutingTables;
 use super::tasks::SpecKey;
+use super::volume_tables::VolumeTables;
 use super::{
     AssignedFile, AssignedRouting, AssignedSpec, AssignedTask, Assignment, ManagerAddr,
     PublishedPort, Stamp,
@@ -42,6 +43,7 @@ pub struct AssignmentParts {
     pub(super) settings: Assignment,
     pub(super) files: Vec<AssignedFile>,
     pub(super) own: TaskTables,
+    pub(super) volumes: VolumeTables,
     pub(super) nodes: NodeLists,
     pub(super) published: PublishedTable,
     pub(super) routing: RoutingTables,
@@ -74,13 +76,21 @@ impl AssignmentParts {
             && self.published == other.published
             && self.routing == other.routing
             && self.own == other.own
+            && self.volumes == other.volumes
             && self.policies == other.policies
             && self.files == other.files
             && self.settings == other.settings
     }
 
+    /// Moves the copies and replicas into the settings, where nodes without
+    /// [`Feature::VolumeDeltas`](crate::Feature::VolumeDeltas) expect them.
+    pub fn inline_volumes(&mut self) {
+        std::mem::take(&mut self.volumes).append_to(&mut self.settings);
+    }
+
     /// Assembles the complete assignment.
     pub fn into_assignment(mut self) -> Assignment {
+        self.inline_volumes();
         let published = self.published.values().flat_map(|ports| ports.iter());
         let own = std::mem::take(&mut self.settings.routing);
         let routing = AssignedRouting {
@@ -92,7 +102,7 @@ impl AssignmentParts {
             stamp: self.stamp,
             specs: self.own.specs.values().cloned().collect(),
             files: self.files,
-            tasks: copies(self.own.tasks.values()),
+            tasks: self.own.tasks.values().map(|it| (**it).clone()).collect(),
             published: published.cloned().collect(),
             routing,
             ..self.settings
@@ -117,10 +127,6 @@ impl AssignmentParts {
         }
         assignment
     }
-}
-
-pub(super) fn copies<'a, T: Clone + 'a>(values: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
-    values.map(|value| T::clone(value)).collect()
 }
 
 /// Sets or removes an entry. An equal value is left in place, so that the map keeps sharing its

@@ -12,7 +12,7 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NodeId, TaskId};
 
-use super::volume_lists::changed_claim_volumes;
+use super::volume_changes::changed_claim_volumes;
 use crate::objects::account_token::{ACCOUNTS, AccountToken, DEFAULT_ACCOUNT};
 use crate::objects::document::PERSISTENT_VOLUMES;
 use crate::objects::volume::ClaimSources;

@@ -51,12 +51,8 @@ impl SpecCounts {
         if spec.files().next().is_some() || spec.value_refs().next().is_some() {
             self.reading.insert(key);
         }
-        let has_credentials = state.service(key.0).is_some_and(|service| {
-            let mut workloads = spec.workload().into_iter().chain(service.spec.workload());
-            !service.logins.is_empty()
-                || workloads.any(|workload| !workload.pull_secrets.is_empty())
-        });
-        if has_credentials {
+        let service = state.service(key.0);
+        if service.is_some_and(|it| it.has_registry_credentials(spec)) {
             self.authenticated.insert(key);
         }
     }

@@ -23,18 +23,22 @@ impl<T> Splice<T> {
         insert: Vec::new(),
     };
 
+    pub(super) const fn removes(&self) -> bool {
+        self.remove > 0
+    }
+
     const fn is_edit(&self) -> bool {
-        self.remove > 0 || !self.insert.is_empty()
+        self.removes() || !self.insert.is_empty()
     }
 }
 
 /// Returns the splices that turn `old` into `new`, in linear time. `encode` converts an entry that
 /// is new or has changed. The result is always correct, and is minimal if both lists are sorted by
 /// `key`.
-pub(super) fn diff<E: PartialEq, K: Ord, T>(
-    old: &[E],
-    new: &[E],
-    key: impl Fn(&E) -> K,
+pub(super) fn diff<'a, E: PartialEq, K: Ord, T>(
+    old: &'a [E],
+    new: &'a [E],
+    key: impl Fn(&'a E) -> K,
     encode: impl Fn(&E) -> T,
 ) -> Vec<Splice<T>> {
     let mut splices = Vec::new();

@@ -124,6 +124,8 @@ features! {
         RoutesOutlastRollback;
         /// A binding records that its node has taken it over.
         ConfirmedBindings;
+        /// A node is sent only the changes of its copies and replicas.
+        VolumeDeltas;
     }
 
     FIFTH "swarmr 0.3.0" {

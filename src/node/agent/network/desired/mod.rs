@@ -35,7 +35,8 @@ use swarmr_state::assignment::{
 };
 
 use super::gossip_health::{Exclusions, PeerFailure, endpoints, least_failed};
-use super::{backend_selection, names, path_mtu, tunnel};
+use super::names::NameCache;
+use super::{backend_selection, path_mtu, tunnel};
 use crate::network_driver::NetworkWants;
 
 /// The path MTU to each node, in bytes.
@@ -84,10 +85,11 @@ pub(crate) fn restrict_to_host(mut assignment: Assignment, ipv6: bool) -> Assign
 
 /// Returns the desired state of the data path. Endpoints that `exclusions` excludes get no connections,
 /// even if the managers still list them as serving.
-pub fn desired_state(
+pub(crate) fn desired_state(
     assignment: &Assignment,
     exclusions: &Exclusions,
     underlay: &Underlay,
+    names: &mut NameCache,
 ) -> NetworkWants {
     let mut balance = balancing(assignment, exclusions, underlay);
     selectors::add_to(&mut balance, assignment, exclusions);
@@ -104,7 +106,7 @@ pub fn desired_state(
         policies: policies::of(assignment),
         restore_engine_rules: !assignment.networks.is_empty() || !assignment.tasks.is_empty(),
         dns: Table {
-            networks: names::of(assignment, exclusions),
+            networks: names.update(assignment, exclusions),
             callers: callers(assignment),
             ..Table::default()
         },
@@ -158,7 +160,7 @@ fn balancing(
             .iter()
             .flat_map(|network| &network.services)
             .filter(|service| service.wakes)
-            .flat_map(NetworkService::virtual_addresses)
+            .flat_map(|service| service.virtual_addresses())
             .collect(),
         proxy_ports: (assignment.routing.settings.iter())
             .flat_map(|settings| [settings.http_port(), settings.https_port()])
@@ -247,7 +249,7 @@ fn overlay(
         vips: network
             .services
             .iter()
-            .flat_map(NetworkService::virtual_addresses)
+            .flat_map(|service| service.virtual_addresses())
             .chain(selectors::on_network(assignment, network.id).filter_map(|it| it.address))
             .collect(),
         internal: network.internal,

@@ -3,9 +3,11 @@
 //! A container gets the names of its stack first, then those of its namespace, and then those that
 //! everyone on the network sees.
 
+mod cache;
 mod cluster;
 mod own;
 mod records;
+mod sharing;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +17,10 @@ use swarmr_spec::engine_network::engine_name;
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_state::assignment::{AssignedNetwork, Assignment, NetworkService};
 
+pub(crate) use self::cache::NameCache;
 pub(super) use self::own::add_own_names;
 use self::records::{Group, Naming, Records};
+use self::sharing::Services;
 use super::desired::net_subnet;
 use super::desired::selectors::on_network;
 use super::gossip_health::Exclusions;
@@ -25,13 +29,18 @@ use super::gossip_health::Exclusions;
 /// Kubernetes owns has names only in the cluster's zone, so it adds just its namespace.
 type Groups<'a> = BTreeMap<&'a str, Group<'a>>;
 
-/// Builds the DNS records of each network. Tasks that `exclusions` excludes are omitted from the answers.
-pub(crate) fn of(assignment: &Assignment, exclusions: &Exclusions) -> Vec<DnsNetwork> {
-    let networks = assignment.networks.iter();
-    let groups: Vec<Groups<'_>> = networks.clone().map(|it| groups(assignment, it)).collect();
-    let namespaces: BTreeSet<&str> = groups.iter().flat_map(BTreeMap::keys).copied().collect();
-    let contested = contested_names(assignment);
-    let tables = networks.zip(&groups).map(|(network, groups)| {
+struct Builder<'a> {
+    assignment: &'a Assignment,
+    exclusions: &'a Exclusions,
+    /// Those of all networks.
+    namespaces: BTreeSet<&'a str>,
+}
+
+impl Builder<'_> {
+    /// Builds the DNS records of `groups` on a network, without the names of stacks and the hidden ones.
+    fn table(&self, network: &AssignedNetwork, groups: &Groups<'_>) -> DnsNetwork {
+        let assignment = self.assignment;
+        let exclusions = self.exclusions;
         let mut scopes = NamespaceNames {
             owner: network.namespace.clone(),
             ..NamespaceNames::default()
@@ -50,14 +59,13 @@ pub(crate) fn of(assignment: &Assignment, exclusions: &Exclusions) -> Vec<DnsNet
                 records,
                 is_open,
                 groups,
-                &namespaces,
+                &self.namespaces,
                 exclusions,
             );
             for (namespace, group) in groups {
                 let names = Records::of(group, Naming::All, exclusions).into_scope(network);
                 scopes.private.insert((*namespace).to_owned(), names);
             }
-            scopes.hidden = engine_names(assignment, network);
         }
         let zone = cluster::zone(assignment, network, exclusions, &mut records.pointers);
         records.add_ipv6(network);
@@ -67,15 +75,14 @@ pub(crate) fn of(assignment: &Assignment, exclusions: &Exclusions) -> Vec<DnsNet
             subnet: net_subnet(network.subnet),
             gateway: network.gateway,
             internal: network.internal,
-            names: records.names,
-            pointers: records.pointers,
-            served: records.served,
-            stacks: stack_names(network, &contested, exclusions),
+            names: records.names.into_iter().collect(),
+            pointers: records.pointers.into_iter().collect(),
+            served: records.served.into_iter().collect(),
+            stacks: BTreeMap::new(),
             namespaces: scopes,
             zone,
         }
-    });
-    tables.collect()
+    }
 }
 
 /// Returns the key of a stack's names. Any service can claim any stack by its label, so the key
@@ -90,12 +97,7 @@ pub(super) fn stack_key(namespace: &str, stack: &str) -> String {
 
 fn groups<'a>(assignment: &'a Assignment, network: &'a AssignedNetwork) -> Groups<'a> {
     let mut groups = Groups::from([(&*network.namespace, Group::default())]);
-    for service in &network.services {
-        let group = groups.entry(&service.namespace).or_default();
-        group
-            .services
-            .extend(Some(service).filter(|it| !it.is_workload));
-    }
+    add_services(&mut groups, &network.services);
     for selector in on_network(assignment, network.id) {
         let group = groups.entry(&selector.namespace).or_default();
         group
@@ -103,6 +105,15 @@ fn groups<'a>(assignment: &'a Assignment, network: &'a AssignedNetwork) -> Group
             .extend(Some(selector).filter(|it| !it.kubernetes));
     }
     groups
+}
+
+fn add_services<'a>(groups: &mut Groups<'a>, services: &'a Services) {
+    for service in services {
+        let group = groups.entry(&service.namespace).or_default();
+        group
+            .services
+            .extend(Some(&**service).filter(|it| !it.is_workload));
+    }
 }
 
 /// Returns the records that everyone sees on a network with several namespaces: the qualified

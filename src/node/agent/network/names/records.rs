@@ -263,8 +263,10 @@ impl Records {
     /// Converts the records to the names of one stack or namespace on `network`.
     pub(super) fn into_scope(mut self, network: &AssignedNetwork) -> StackNames {
         self.add_ipv6(network);
-        let Self { names, served, .. } = self;
-        StackNames { names, served }
+        StackNames {
+            names: self.names.into_iter().collect(),
+            served: self.served.into_iter().collect(),
+        }
     }
 
     /// Adds SRV records (RFC 2782) for a port of `service`: by its number, and by its name if it

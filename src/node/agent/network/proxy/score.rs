@@ -301,7 +301,9 @@ mod tests {
         let mut assignment = routed(&["shop.test=80"]);
         let remote = assignment.routing.routes[0].backends[1].node;
         assignment.routing.routes[0].backends.clear();
-        for endpoint in &mut assignment.networks[0].services[0].endpoints {
+        for endpoint in
+            &mut std::sync::Arc::make_mut(&mut assignment.networks[0].services[0]).endpoints
+        {
             endpoint.serving = false;
         }
         let exclusions = Exclusions {

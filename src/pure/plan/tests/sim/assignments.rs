@@ -83,12 +83,17 @@ impl World {
 #[derive(Default)]
 pub(crate) struct Sessions {
     cache: AssignmentCache,
+    /// The log index of the last check.
+    checked: Option<u64>,
     /// For each node, the assignment that was sent last and the one that the node has built.
     nodes: BTreeMap<NodeId, (AssignmentParts, AssignmentParts)>,
 }
 
 impl Sessions {
     pub(crate) fn check(&mut self, state: &State) {
+        if self.checked.replace(state.index()) == Some(state.index()) {
+            return;
+        }
         // A selection that changes even for tasks that do not.
         let tasks = state.tasks().skip(state.index() as usize % 3).step_by(2);
         let drained: BTreeSet<TaskId> = tasks.map(|task| task.id).collect();

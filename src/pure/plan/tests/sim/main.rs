@@ -22,6 +22,7 @@ mod placement_properties;
 mod planning;
 mod properties;
 mod protection;
+mod protection_changes;
 mod retries;
 mod rounds;
 mod route_handover;

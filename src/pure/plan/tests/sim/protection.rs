@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use swarmr_plan::{check_failover, plan_protection};
+use swarmr_plan::{ProtectionPlan, ProtectionPlanner, check_failover};
 use swarmr_spec::protection::DestinationSpec;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
@@ -36,16 +36,24 @@ impl World {
     /// Lets the leader plan replicas and backups. Returns whether it changed anything.
     pub(crate) fn plan_protection(&mut self) -> bool {
         for pass in 0..MAX_PASSES {
-            let changes = plan_protection(&self.state, self.time()).changes;
+            let changes = self.protection_pass().changes;
             if changes.is_empty() {
                 return pass > 0;
             }
             self.protect(ProtectionChange::Plan(changes));
         }
-        panic!(
-            "no convergence: {:#?}",
-            plan_protection(&self.state, self.time())
-        );
+        panic!("no convergence: {:#?}", self.protection_pass());
+    }
+
+    /// Plans incrementally, and compares the plan and the assignments with those from scratch.
+    pub(crate) fn protection_pass(&mut self) -> ProtectionPlan {
+        let now = self.time();
+        let plan = self.protection_planner.plan(&self.state, now);
+        assert_eq!(plan, ProtectionPlanner::default().plan(&self.state, now));
+        if self.state.protections().next().is_some() {
+            self.sessions.check(&self.state);
+        }
+        plan
     }
 
     /// One second of the leader's and the nodes' work on replicas and backups.

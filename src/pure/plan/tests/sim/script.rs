@@ -66,17 +66,14 @@ use crate::words::{device, duration, image, list, number, resource};
 use crate::world::World;
 
 pub(crate) struct Script {
-    world: World,
+    pub(crate) world: World,
     /// The settings of each service, so that an update lists only what changes.
     words: BTreeMap<String, Settings>,
 }
 
 /// Runs a script and returns it with the recorded output replaced by the actual output.
 pub(crate) fn run(text: &str) -> String {
-    let mut script = Script {
-        world: World::new(7),
-        words: BTreeMap::new(),
-    };
+    let mut script = Script::new();
     let mut output = String::new();
     for line in text.lines() {
         if line.starts_with('#') {
@@ -90,7 +87,14 @@ pub(crate) fn run(text: &str) -> String {
 }
 
 impl Script {
-    fn command(&mut self, command: &str) -> String {
+    pub(crate) fn new() -> Self {
+        Self {
+            world: World::new(7),
+            words: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn command(&mut self, command: &str) -> String {
         let words: Vec<&str> = command.split_whitespace().collect();
         let reply = match words.as_slice() {
             ["cluster", count] => {

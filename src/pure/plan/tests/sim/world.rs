@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarmr_plan::{Plan, WorkQueue};
+use swarmr_plan::{Plan, ProtectionPlanner, WorkQueue};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{
     ClusterId, ClusterSpec, Nanos, NetworkId, NodeId, RequestId, Role, ServiceId, ServiceSpec,
@@ -18,6 +18,7 @@ use swarmr_state::store::check::{check, check_slots};
 use swarmr_state::{Change, Command, Node, Op, Reply, State, Task};
 
 use crate::agents::Agents;
+use crate::assignments::Sessions;
 use crate::disks::Disks;
 use crate::loads::{Load, is_due};
 use crate::nodes::Machine;
@@ -48,6 +49,8 @@ pub(crate) struct World {
     /// The level that new nodes support.
     pub(crate) node_level: ClusterVersion,
     work_queue: WorkQueue,
+    pub(crate) protection_planner: ProtectionPlanner,
+    pub(crate) sessions: Sessions,
     /// The plans of the leader's latest passes.
     pub(crate) last: Vec<Plan>,
     /// All commands so far, for replay.
@@ -77,6 +80,8 @@ impl World {
             disks: Disks::default(),
             now: START,
             work_queue: WorkQueue::new_leader(),
+            protection_planner: ProtectionPlanner::default(),
+            sessions: Sessions::default(),
             last: Vec::new(),
             log: Vec::new(),
             observer: None,

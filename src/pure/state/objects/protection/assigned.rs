@@ -1,7 +1,6 @@
 //! The replicas and backups that each node is assigned.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
@@ -83,6 +82,17 @@ pub struct SnapshotGroup {
     pub host_path: Option<String>,
 }
 
+impl SnapshotGroup {
+    fn of(record: &VolumeProtection, max_pause: Nanos) -> Self {
+        Self {
+            volumes: record.group(),
+            max_pause,
+            host_path: record.host_path.clone(),
+            ..Self::default()
+        }
+    }
+}
+
 /// A backup run that is due. A group has several if its volumes differ in their runs or policies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedBackup {
@@ -103,123 +113,92 @@ impl AssignedBackup {
     }
 }
 
-/// What takes a scan of the cluster to find. Reports do not change it.
-#[derive(Debug, Default)]
-pub(crate) struct ProtectionIndex {
-    /// The protected volumes that each node has, or has a replica of.
-    volumes: BTreeMap<NodeId, Vec<String>>,
-    /// The services that have a snapshot command.
-    services: Vec<ServiceId>,
-    /// The services that would follow each replicated volume in a failover.
-    followers: BTreeMap<String, BTreeSet<ServiceId>>,
-    snapshots: BTreeMap<NodeId, Vec<AssignedSnapshot>>,
+/// One node's entries in [`AssignedProtection`] for one volume, without the backup runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VolumeDuties {
+    pub(crate) volume: String,
+    pub(crate) replica: Option<AssignedReplica>,
+    /// Empty unless the volume is the first of its group.
+    pub(crate) replications: Vec<AssignedReplication>,
+    pub(crate) is_backed_up: bool,
 }
 
+/// The services that would follow each replicated volume in a failover.
+pub(crate) type Followers = BTreeMap<String, BTreeSet<ServiceId>>;
+
 impl State {
-    pub(crate) fn protection_index(&self) -> ProtectionIndex {
-        let mut index = ProtectionIndex {
-            snapshots: self.assigned_snapshots(),
-            ..ProtectionIndex::default()
-        };
-        if self.protections.is_empty() {
-            return index;
-        }
-        for record in self.protections() {
-            let holders = record.replicas.keys().chain(record.copies.keys()).copied();
-            for node in BTreeSet::from_iter(holders.chain(self.volume_node(&record.name))) {
-                index
-                    .volumes
-                    .entry(node)
-                    .or_default()
-                    .push(record.name.clone());
-            }
-        }
-        let with_command = self.services_with(ServiceFeature::SnapshotCommand);
-        index.services = with_command.map(|it| it.id).collect();
-        index.followers = self.replica_followers();
-        index
+    /// Returns the nodes that have a protected volume, or a replica of it.
+    pub(crate) fn protecting_nodes(&self, record: &VolumeProtection) -> BTreeSet<NodeId> {
+        let holders = record.replicas.keys().chain(record.copies.keys()).copied();
+        holders.chain(self.volume_node(&record.name)).collect()
     }
 
-    /// Returns the current specs of the services that could fail over to `node`.
-    pub(crate) fn standby_specs(
+    fn follower_specs(
         &self,
-        node: NodeId,
-        index: &ProtectionIndex,
+        volumes: &[String],
+        followers: &Followers,
     ) -> Vec<(ServiceId, &ServiceSpec)> {
-        let names = index.volumes.get(&node).into_iter().flatten();
-        self.follower_specs(
-            names.filter(|name| self.volume_node(name) != Some(node)),
-            index,
-        )
-    }
-
-    fn follower_specs<'n>(
-        &self,
-        volumes: impl Iterator<Item = &'n String>,
-        index: &ProtectionIndex,
-    ) -> Vec<(ServiceId, &ServiceSpec)> {
-        let followers = volumes.filter_map(|name| index.followers.get(name));
+        let followers = volumes.iter().filter_map(|name| followers.get(name));
         followers
             .flatten()
             .filter_map(|id| Some((*id, &*self.service(*id)?.spec)))
             .collect()
     }
 
-    pub(crate) fn assigned_protection(
+    /// Returns `None` if `node` has none. `followers` must cover the volume's group.
+    pub(crate) fn assigned_duties(
         &self,
         node: NodeId,
-        index: &ProtectionIndex,
-    ) -> AssignedProtection {
-        let mut assigned = AssignedProtection {
-            snapshots: index.snapshots.get(&node).cloned().unwrap_or_default(),
-            ..AssignedProtection::default()
-        };
-        let names = index.volumes.get(&node).into_iter().flatten();
-        for record in names
-            .filter_map(|name| self.protection(name))
-            .map(Arc::as_ref)
-        {
-            assigned
-                .replicas
-                .extend(self.assigned_replica(node, record));
-            if self.supports(Feature::StackBackups)
-                && record.backup.since.is_some()
-                && (self.volume_node(&record.name) == Some(node)
-                    || record.copies.contains_key(&node))
-            {
-                assigned.backed_up.insert(record.name.clone());
-            }
-            let source = match self.unbound_protection(&record.name) {
-                Some(record) => self
-                    .copies_to_back_up(record)
-                    .contains(&node)
-                    .then_some(node),
-                None => self.snapshot_source(&record.name),
-            };
-            let Some(source) = source else {
-                continue;
-            };
-            let group = |max_pause| {
-                let volumes = record.group();
-                let commands = if source == node {
-                    self.snapshot_commands(&volumes, index)
-                } else {
-                    BTreeMap::new()
-                };
-                SnapshotGroup {
-                    volumes,
-                    max_pause,
-                    commands,
-                    may_be_empty: Vec::new(),
-                    host_path: record.host_path.clone(),
-                }
-            };
-            self.assign_replications(node, record, index, &group, &mut assigned.replications);
-            if source == node {
-                self.assign_backup(node, record, &group, &mut assigned.backups);
+        record: &VolumeProtection,
+        followers: &Followers,
+    ) -> Option<VolumeDuties> {
+        let replica = self.assigned_replica(node, record);
+        let is_backed_up = self.supports(Feature::StackBackups)
+            && record.backup.since.is_some()
+            && (self.volume_node(&record.name) == Some(node) || record.copies.contains_key(&node));
+        let mut replications = Vec::new();
+        self.assign_replications(node, record, followers, &mut replications);
+        (replica.is_some() || is_backed_up || !replications.is_empty()).then(|| VolumeDuties {
+            volume: record.name.clone(),
+            replica,
+            replications,
+            is_backed_up,
+        })
+    }
+
+    /// Returns the runs of `volumes` that `node` must make now.
+    pub(crate) fn assigned_backups<'a>(
+        &self,
+        node: NodeId,
+        volumes: impl Iterator<Item = &'a String>,
+    ) -> Vec<AssignedBackup> {
+        let mut assigned = Vec::new();
+        for record in volumes.filter_map(|name| self.protection(name)) {
+            if self.source_for(node, record) == Some(node) {
+                self.assign_backup(node, record, &mut assigned);
             }
         }
         assigned
+    }
+
+    /// Returns the node that takes the snapshots with which `node` works.
+    fn source_for(&self, node: NodeId, record: &VolumeProtection) -> Option<NodeId> {
+        match self.unbound_protection(&record.name) {
+            Some(record) => self
+                .copies_to_back_up(record)
+                .contains(&node)
+                .then_some(node),
+            None => self.snapshot_source(&record.name),
+        }
+    }
+
+    /// Returns a volume's group for the node that takes its snapshots.
+    fn source_group(&self, record: &VolumeProtection, max_pause: Nanos) -> SnapshotGroup {
+        let group = SnapshotGroup::of(record, max_pause);
+        SnapshotGroup {
+            commands: self.snapshot_commands(&group.volumes),
+            ..group
+        }
     }
 
     fn assigned_replica(&self, node: NodeId, record: &VolumeProtection) -> Option<AssignedReplica> {
@@ -241,8 +220,7 @@ impl State {
         &self,
         node: NodeId,
         record: &VolumeProtection,
-        index: &ProtectionIndex,
-        group: &dyn Fn(Nanos) -> SnapshotGroup,
+        followers: &Followers,
         assigned: &mut Vec<AssignedReplication>,
     ) -> Option<()> {
         let name = &record.name;
@@ -251,6 +229,11 @@ impl State {
         }
         let policy = self.replication_policy(name)?;
         let source = self.node(self.volume_node(name)?)?;
+        let group = if self.source_for(node, record)? == node {
+            self.source_group(record, policy.max_pause)
+        } else {
+            SnapshotGroup::of(record, policy.max_pause)
+        };
         let latest = |value: fn(&VolumeProtection) -> u64| {
             self.group_members(name)
                 .map(value)
@@ -263,7 +246,7 @@ impl State {
                 .group_members(name)
                 .filter_map(|it| it.snapshot_on(target));
             let followers = if node == target {
-                self.follower_specs(record.group().iter(), index)
+                self.follower_specs(&group.volumes, followers)
             } else {
                 Vec::new()
             };
@@ -281,7 +264,7 @@ impl State {
                         .filter(|it| it.own_replication_policy().is_none())
                         .map(|it| it.name.clone())
                         .collect(),
-                    ..group(policy.max_pause)
+                    ..group.clone()
                 },
                 epoch: self.group_epoch(name),
                 oldest_valid_epoch: latest(|it| it.oldest_valid_epoch),
@@ -303,7 +286,6 @@ impl State {
         &self,
         node: NodeId,
         record: &VolumeProtection,
-        group: &dyn Fn(Nanos) -> SnapshotGroup,
         assigned: &mut Vec<AssignedBackup>,
     ) -> Option<()> {
         let run = record.backup.run?;
@@ -322,7 +304,7 @@ impl State {
             return None;
         }
         let repository = self.repository_access(&policy.destination, &record.name)?;
-        let mut group = group(policy.max_pause);
+        let mut group = self.source_group(record, policy.max_pause);
         // No snapshot can be taken of such a volume, which must fail alone.
         let copy = self.reported_copy(&record.name, node);
         if copy.is_some_and(|it| {
@@ -353,13 +335,8 @@ impl State {
         Some(())
     }
 
-    fn snapshot_commands(
-        &self,
-        volumes: &[String],
-        index: &ProtectionIndex,
-    ) -> BTreeMap<ServiceId, SnapshotCommand> {
-        let services = index.services.iter().filter_map(|id| self.service(*id));
-        services
+    fn snapshot_commands(&self, volumes: &[String]) -> BTreeMap<ServiceId, SnapshotCommand> {
+        self.services_with(ServiceFeature::SnapshotCommand)
             .filter(|it| {
                 volumes.iter().any(|name| it.spec.may_mount_volume(name))
                     || it.spec.backed_up_binds().any(|(mount, _)| {

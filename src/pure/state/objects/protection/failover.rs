@@ -1,13 +1,13 @@
 //! The choice of the replica that a failover promotes, and of the volumes that need a backup instead.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
+use swarmr_spec::{Nanos, NodeId, ServiceSpec, Timestamp};
 
-use super::VolumeProtection;
+use super::{Followers, VolumeProtection};
 use crate::objects::node::NodeState;
-use crate::{Feature, ServiceFeature, State};
+use crate::{Feature, Service, State};
 
 /// What a failover would do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,15 +35,16 @@ impl VolumeProtection {
 }
 
 impl State {
-    /// Returns the services that would follow each replicated volume in a failover.
-    pub(super) fn replica_followers(&self) -> BTreeMap<String, BTreeSet<ServiceId>> {
-        let mut followers: BTreeMap<String, BTreeSet<ServiceId>> = BTreeMap::new();
-        if !self.supports(Feature::ReplicaFollowers)
-            || self.protections().all(|it| it.replicas.is_empty())
-        {
+    /// Returns those of `services` that would follow each replicated volume in a failover.
+    pub(crate) fn replica_followers<'a>(
+        &self,
+        services: impl Iterator<Item = &'a Arc<Service>>,
+    ) -> Followers {
+        let mut followers = Followers::new();
+        if !self.supports(Feature::ReplicaFollowers) || self.protections.is_empty() {
             return followers;
         }
-        for service in self.services_with(ServiceFeature::NamedVolumes) {
+        for service in services {
             for used in self
                 .slot_volumes(service.id, &service.spec)
                 .into_iter()

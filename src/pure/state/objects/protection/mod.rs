@@ -25,10 +25,10 @@ use swarmr_spec::{Nanos, NodeId, Timestamp};
 use super::meta::Meta;
 use crate::State;
 
-pub(crate) use assigned::ProtectionIndex;
 pub use assigned::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, SnapshotGroup,
 };
+pub(crate) use assigned::{Followers, VolumeDuties};
 pub use change::{
     BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport, SettingChange,
 };

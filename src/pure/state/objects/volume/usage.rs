@@ -231,7 +231,7 @@ impl State {
     }
 
     /// A superset of the services with a task or a spec that mounts the volume, which is cheap to compute.
-    pub(crate) fn services_that_may_mount<'a, 'n>(
+    pub fn services_that_may_mount<'a, 'n>(
         &'a self,
         name: &'n str,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a, 'n> {

@@ -285,8 +285,8 @@ fn some_planned(state: &State, [a, b, c, d, e, f]: [u8; 6]) -> PlannedProtection
 /// Returns whether a node receives access only to the repositories of its own volumes, and never a
 /// destination's password.
 pub(super) fn assigns_only_own_repositories(state: &State, to: NodeId) -> bool {
-    let assigned = state.assigned_protection(to, &state.protection_index());
-    let mut repositories = assigned.backups.iter().flat_map(|it| &it.repositories);
+    let backups = state.assigned_backups(to, state.protections.keys());
+    let mut repositories = backups.iter().flat_map(|it| &it.repositories);
     repositories.all(|access| {
         let destination = state.destination(&access.destination);
         state.volume_node(&access.volume) == Some(to)

@@ -46,7 +46,7 @@ fn backends(desired: &NetworkWants) -> (Vec<u8>, Vec<u8>) {
 /// of its published port.
 fn backends_after(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
     let mut assignment = assignment();
-    change(&mut assignment.networks[0].services[0]);
+    change(Arc::make_mut(&mut assignment.networks[0].services[0]));
     backends(&desired_state(
         &assignment,
         &Exclusions::default(),
@@ -79,7 +79,7 @@ fn weights_repeat_backends_but_not_dns_records() {
     assert_eq!(backends_after(weigh(50, 100)).0, [21, 22, 22]);
     assert_eq!(backends_after(weigh(7, 7)).0, [21, 22]);
     let mut assignment = assignment();
-    weigh(1, 3)(&mut assignment.networks[0].services[0]);
+    weigh(1, 3)(Arc::make_mut(&mut assignment.networks[0].services[0]));
     let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let names = &desired.dns.networks[0].names;
     assert_eq!(names["tasks.web"].len(), 2);
@@ -88,7 +88,7 @@ fn weights_repeat_backends_but_not_dns_records() {
 #[test]
 fn stickiness_applies_to_vip_and_published_ports() {
     let mut assignment = assignment();
-    assignment.networks[0].services[0].sticky = true;
+    Arc::make_mut(&mut assignment.networks[0].services[0]).sticky = true;
     let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     assert!(desired.balance.vips[0].sticky && desired.balance.published[0].sticky);
 }
@@ -99,7 +99,7 @@ fn connections_to_scale_to_zero_services_are_held() {
     let desired_of =
         |it: &Assignment| desired_state(it, &Exclusions::default(), &Underlay::default());
     assert_eq!(desired_of(&assignment).balance.waking, BTreeSet::new());
-    assignment.networks[0].services[0].wakes = true;
+    Arc::make_mut(&mut assignment.networks[0].services[0]).wakes = true;
     let waking = desired_of(&assignment).balance.waking;
     assert_eq!(waking, [ip(1, 100)].into());
     let waking_services = assignment.services_at(&waking);

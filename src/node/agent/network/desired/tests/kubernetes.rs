@@ -28,12 +28,14 @@ pub(crate) fn kubernetes_service(name: &str, last: Option<u8>) -> AssignedSelect
 pub(crate) fn with_pods(services: Vec<AssignedSelector>) -> Assignment {
     let mut assignment = assignment();
     let network = &mut assignment.networks[0];
-    let pods = &mut network.services[0];
+    let pods = Arc::make_mut(&mut network.services[0]);
     pods.name = "team_web".to_owned();
     pods.namespace = "team".to_owned();
     pods.is_workload = true;
     pods.virtual_address = None;
-    network.services.push(service("cache", Some(ip(1, 120))));
+    network
+        .services
+        .push(Arc::new(service("cache", Some(ip(1, 120)))));
     assignment.selectors = services.into_iter().map(Arc::new).collect();
     assignment
 }
@@ -118,7 +120,8 @@ fn the_zone_has_the_records_of_kubernetes() {
 #[test]
 fn short_names_stay_in_their_namespace_and_never_shadow_the_zone() {
     let mut assignment = with_pods(vec![kubernetes_service("shop", Some(110))]);
-    assignment.networks[0].services[1].aliases = vec!["shop.team.svc.cluster.local".to_owned()];
+    Arc::make_mut(&mut assignment.networks[0].services[1]).aliases =
+        vec!["shop.team.svc.cluster.local".to_owned()];
     for (name, default, team) in [
         ("shop", "Forward", "110"),
         ("shop.team", "110", "110"),
@@ -277,7 +280,8 @@ fn manual_backends(endpoints: &[&str], host_access: bool) -> Vec<String> {
     assignment.host_access = host_access;
     assignment.node_addresses = vec![Ipv4Addr::new(192, 0, 2, 1)];
     assignment.routing.settings = Some(swarmr_spec::routing::Routing::default());
-    assignment.networks[0].services[1].endpoints = vec![endpoint(9, 1, LOCAL_NODE, true)];
+    Arc::make_mut(&mut assignment.networks[0].services[1]).endpoints =
+        vec![endpoint(9, 1, LOCAL_NODE, true)];
     let exclusions = Exclusions {
         engine_subnets: vec!["172.17.0.0/16".parse::<Subnet>().unwrap().into()],
         ..Exclusions::default()

@@ -2,6 +2,7 @@
 
 mod balance;
 pub(crate) mod kubernetes;
+mod name_changes;
 mod names;
 mod namespaces;
 mod policies;
@@ -24,6 +25,14 @@ const LOCAL_NODE: NodeId = NodeId::from_bits(0xA000_0000_0000_0000_0007);
 const REMOTE_NODE: NodeId = NodeId::from_bits(2);
 const APP: NetworkId = NetworkId::from_bits(11);
 const DB: NetworkId = NetworkId::from_bits(12);
+
+fn desired_state(
+    assignment: &Assignment,
+    exclusions: &Exclusions,
+    underlay: &Underlay,
+) -> NetworkWants {
+    super::desired_state(assignment, exclusions, underlay, &mut NameCache::default())
+}
 
 fn ip(third: u8, last: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, third, last)
@@ -86,7 +95,7 @@ fn network(id: NetworkId, name: &str, third: u8, services: Vec<NetworkService>) 
             .flat_map(|service| &service.endpoints)
             .map(|endpoint| endpoint.address)
             .collect(),
-        services,
+        services: services.into_iter().map(Arc::new).collect(),
         containers: Vec::new(),
         peer_sources: Vec::new(),
         definition: None,
@@ -315,7 +324,7 @@ fn a_dead_node_is_disputed_while_the_leader_lists_its_tasks_as_serving() {
         .networks
         .iter_mut()
         .flat_map(|it| &mut it.services);
-    for endpoint in services.flat_map(|it| &mut it.endpoints) {
+    for endpoint in services.flat_map(|it| &mut Arc::make_mut(it).endpoints) {
         endpoint.serving = endpoint.node != REMOTE_NODE;
     }
     assert_eq!(disputed_nodes(&assignment, &gossip), BTreeSet::new());

@@ -23,14 +23,14 @@ fn names_resolve_to_virtual_addresses_tasks_and_slots() {
     assert_eq!(names(&desired, 1, "db").unwrap(), [ip(2, 24)]);
     assert_eq!(names(&desired, 1, "web"), None);
     let pointers = &desired.dns.networks[0].pointers;
-    assert_eq!(pointers[&ip(1, 100).into()], "web");
-    assert_eq!(pointers[&ip(1, 21).into()], container);
+    assert_eq!(pointers[&IpAddr::from(ip(1, 100))], "web");
+    assert_eq!(pointers[&IpAddr::from(ip(1, 21))], container);
 }
 
 #[test]
 fn ports_list_the_tasks_that_serve_them() {
     let mut assignment = assignment();
-    assignment.networks[0].services[0].ports = vec![ServicePort {
+    Arc::make_mut(&mut assignment.networks[0].services[0]).ports = vec![ServicePort {
         name: "http".to_owned(),
         protocol: Protocol::Tcp,
         target: 80,
@@ -56,7 +56,7 @@ fn shared_alias_resolves_to_both_services() {
     let mut assignment = assignment();
     let mut api = service("api", Some(ip(1, 101)));
     api.aliases = vec!["www".to_owned()];
-    assignment.networks[0].services.push(api);
+    assignment.networks[0].services.push(Arc::new(api));
     let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     assert_eq!(names(&desired, 0, "www").unwrap(), [ip(1, 100), ip(1, 101)]);
 }
@@ -112,7 +112,7 @@ fn names_are_dual_stack_on_ipv6_networks_except_the_mesh() {
 #[test]
 fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
     let mut assignment = assignment();
-    let endpoints = &mut assignment.networks[0].services[0].endpoints;
+    let endpoints = &mut Arc::make_mut(&mut assignment.networks[0].services[0]).endpoints;
     endpoints[0].hostname = "Primary".to_owned();
     endpoints[0].container = "0123456789ab".to_owned();
     endpoints[2].hostname = "primary".to_owned();
@@ -129,7 +129,7 @@ fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
         Some(addresses(1, &[21, 22]))
     );
 
-    assignment.networks[0].services[0].endpoints[0].serving = false;
+    Arc::make_mut(&mut assignment.networks[0].services[0]).endpoints[0].serving = false;
     let desired = desired_state_of(&assignment);
     assert_eq!(names(&desired, 0, "primary"), Some(addresses(1, &[23])));
 }
@@ -137,13 +137,13 @@ fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
 #[test]
 fn a_host_name_that_is_also_its_services_name_leads_to_a_starting_task() {
     let mut assignment = assignment();
-    let endpoints = &mut assignment.networks[0].services[0].endpoints;
+    let endpoints = &mut Arc::make_mut(&mut assignment.networks[0].services[0]).endpoints;
     endpoints[2].hostname = "WWW".to_owned();
     endpoints[2].starting = true;
     let desired = desired_state_of(&assignment);
     assert_eq!(desired.balance.vips[0].backends, [ip(1, 21), ip(1, 22)]);
 
-    for endpoint in &mut assignment.networks[0].services[0].endpoints {
+    for endpoint in &mut Arc::make_mut(&mut assignment.networks[0].services[0]).endpoints {
         endpoint.serving = false;
         endpoint.starting = true;
     }
@@ -152,7 +152,7 @@ fn a_host_name_that_is_also_its_services_name_leads_to_a_starting_task() {
     assert_eq!(names(&desired, 0, "www"), Some(addresses(1, &[100])));
     assert_eq!(names(&desired, 0, "tasks.www"), Some(Vec::new()));
 
-    assignment.networks[0].services[0].virtual_address = None;
+    Arc::make_mut(&mut assignment.networks[0].services[0]).virtual_address = None;
     let desired = desired_state_of(&assignment);
     assert_eq!(names(&desired, 0, "www"), Some(addresses(1, &[23])));
 }
@@ -165,7 +165,7 @@ fn stacks_that_share_an_alias_each_get_their_own_service() {
         ..service(&format!("{stack}_db"), Some(ip(1, last)))
     };
     let mut assignment = assignment();
-    assignment.networks[0].services = vec![member("shop", 101), member("blog", 102)];
+    assignment.networks[0].services = vec![member("shop", 101).into(), member("blog", 102).into()];
     let desired = desired_state_of(&assignment);
     let stacks = &desired.dns.networks[0].stacks;
     assert_eq!(stacks["shop"].names["db"], addresses(1, &[101]));
@@ -209,7 +209,7 @@ fn a_local_task_that_is_not_ready_keeps_only_its_own_names_and_its_connections()
 #[test]
 fn a_deployed_services_name_leads_to_its_starting_tasks_while_its_ports_stay_closed() {
     let mut assignment = assignment();
-    let web = &mut assignment.networks[0].services[0];
+    let web = Arc::make_mut(&mut assignment.networks[0].services[0]);
     web.reaches_starting = true;
     web.endpoints[2].starting = true;
     web.endpoints[2].container = "0123456789ab".to_owned();
@@ -217,7 +217,7 @@ fn a_deployed_services_name_leads_to_its_starting_tasks_while_its_ports_stay_clo
     assert_eq!(desired.balance.vips[0].backends, [ip(1, 21), ip(1, 22)]);
     assert_eq!(desired.balance.published[0].service, ip(1, 100));
 
-    for endpoint in &mut assignment.networks[0].services[0].endpoints {
+    for endpoint in &mut Arc::make_mut(&mut assignment.networks[0].services[0]).endpoints {
         endpoint.serving = false;
         endpoint.starting = true;
     }
@@ -238,8 +238,8 @@ fn a_starting_tasks_own_names_lead_to_itself() {
     };
     let mut assignment = assignment();
     let services = &mut assignment.networks[0].services;
-    services[0].reaches_starting = true;
-    services.extend([member("shop", 101), member("blog", 102)]);
+    Arc::make_mut(&mut services[0]).reaches_starting = true;
+    services.extend([member("shop", 101), member("blog", 102)].map(Arc::new));
     let mut table = desired_state_of(&assignment).dns;
     let starting = ip(1, 23);
     table.clients.entry(starting).or_default().stack = Some("shop".to_owned());

@@ -22,7 +22,7 @@ fn member(namespace: &str, name: &str, last: u8) -> NetworkService {
 fn shared(owner: &str, services: Vec<NetworkService>) -> Assignment {
     let mut assignment = assignment();
     owner.clone_into(&mut assignment.networks[0].namespace);
-    assignment.networks[0].services = services;
+    assignment.networks[0].services = services.into_iter().map(Arc::new).collect();
     assignment
 }
 
@@ -128,13 +128,15 @@ fn a_name_on_an_own_network_wins_over_the_same_name_on_a_shared_one() {
         "",
         vec![member("", "db", 101), member("team", "team_web", 102)],
     );
-    assignment.networks[0].services[1].aliases.clear();
+    Arc::make_mut(&mut assignment.networks[0].services[1])
+        .aliases
+        .clear();
     let own = &mut assignment.networks[1];
     "team".clone_into(&mut own.namespace);
-    own.services = vec![NetworkService {
+    own.services = vec![Arc::new(NetworkService {
         namespace: "team".to_owned(),
         ..service("team_db", Some(ip(2, 120)))
-    }];
+    })];
     assert_eq!(resolve(&assignment, "team", "db"), [120]);
     assert_eq!(resolve(&assignment, "", "db"), [101]);
 }

@@ -232,7 +232,7 @@ fn failed_backends_are_left_out_and_suspected_ones_are_a_last_resort() {
 #[test]
 fn local_backends_are_preferred_on_request_unless_they_have_no_weight() {
     let mut assignment = routed(&["shop.test=80"]);
-    assignment.networks[0].services[0].prefer_local = true;
+    std::sync::Arc::make_mut(&mut assignment.networks[0].services[0]).prefer_local = true;
     let chosen = |it: &Assignment| addresses(&config_excluding(it, &Exclusions::default()));
     assert_eq!(chosen(&assignment), ["10.0.1.21:80"]);
     assignment.routing.routes[0].backends[0].weight = 0;
