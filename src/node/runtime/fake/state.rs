@@ -224,7 +224,8 @@ impl FakeState {
         let addresses = self.addresses(desired)?;
         let joins = joined_container(desired)?;
         self.created += 1;
-        let id = format!("{:064x}", self.created);
+        // As with a real engine, the short IDs differ too. They are names in DNS.
+        let id = format!("{0:012x}{0:052x}", self.created);
         let has_healthcheck = desired
             .spec
             .healthcheck
