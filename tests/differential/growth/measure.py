@@ -116,11 +116,13 @@ def cpu_since(sides: list[Side], before: list[float]) -> list[float]:
     return [end - start for start, end in zip(before, clocks(sides), strict=True)]
 
 
-def cpu_rows(name: str, unit: str, values: list[float], limit: float) -> list[Row]:
+def cpu_rows(name: str, unit: str, values: list[float], limit: float | None) -> list[Row]:
     return [Row(name, unit, values[0], values[1], limit), Row(f"{name}, workers", unit, values[2], values[3])]
 
 
-def writes(sides: list[Side], name: str, write: Callable[[Side], None], count: int) -> list[Row]:
+def writes(
+    sides: list[Side], name: str, write: Callable[[Side], None], count: int, limit: float | None = WRITE_LIMIT
+) -> list[Row]:
     samples = []
     for _ in range(count):
         before = clocks(sides)
@@ -128,7 +130,7 @@ def writes(sides: list[Side], name: str, write: Callable[[Side], None], count: i
             write(side)
         time.sleep(WRITE_SECONDS)
         samples.append(cpu_since(sides, before))
-    return cpu_rows(name, "ms", [statistics.median(column) for column in zip(*samples, strict=True)], WRITE_LIMIT)
+    return cpu_rows(name, "ms", [statistics.median(column) for column in zip(*samples, strict=True)], limit)
 
 
 def idle(sides: list[Side], seconds: float) -> list[Row]:
@@ -172,6 +174,7 @@ def measure(program: Path, kind: Kind, size: int, paths: list[str], idle_seconds
         settle(sides)
         yield from writes(sides, "write", Side.write, count)
         yield from writes(sides, "unrelated write", Side.write_unrelated, SAMPLES)
+        yield from writes(sides, "no write", lambda _side: None, SAMPLES, limit=None)
         settle(sides)
         yield from idle(sides, max(idle_seconds, kind.period_seconds))
         yield Row("memory", "MB", *(memory_megabytes(side.cluster.manager) for side in sides))
