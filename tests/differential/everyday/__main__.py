@@ -22,6 +22,15 @@ OPERATIONS = (
     *("first", "unchanged", "change", "unchecked", "rollback", "replicas", "broken", "exec", "logs", "rotation"),
     *("first-backup", "backup", "restore", "drain", "drain-volumes", "import", "upgrade"),
 )
+ONLY_CLI = {"unchecked", "replicas", "exec", "first-backup", "drain-volumes", "import", "upgrade"}
+# As much as fits into ten minutes.
+DEFAULTS = {
+    "small": dict.fromkeys((Cli.name, Ui.name), set(OPERATIONS) - {"unchecked"}),
+    "large": {
+        Cli.name: {"first", "unchanged", "change", "exec", "logs", "first-backup", "backup", "restore"},
+        Ui.name: {"unchanged", "logs"},
+    },
+}
 # The new program must be healthy for 3 s on each of the two nodes in turn.
 UPGRADE_TRIALS = 6.0
 
@@ -58,13 +67,12 @@ class Run:
         self.measure("logs", tool.name, tool.logs)
         self.measure("rotation", tool.name, tool.rotation)
 
-    def replicas(self, *tools: Tool) -> None:
-        if due := [it for it in tools if self.is_due("replicas", it.name)]:
-            usual = due[0].project.replicas
-            due[0].scale(MANY_REPLICAS)
-            for tool in due:
-                self.measure("replicas", tool.name, tool.change)
-            due[0].scale(usual)
+    def replicas(self, tool: Tool) -> None:
+        if self.is_due("replicas", tool.name):
+            usual = tool.project.replicas
+            tool.scale(MANY_REPLICAS)
+            self.measure("replicas", tool.name, tool.change)
+            tool.scale(usual)
 
     def with_peers(self, compose: Compose) -> None:
         restic = Restic(compose)
@@ -91,7 +99,7 @@ class Run:
         self.measure("exec", cli.name, cli.exec)
         for tool in (cli, ui):
             self.releases(tool)
-        self.replicas(cli, ui)
+        self.replicas(cli)
         # After a failed release, a restore would refuse the newest backup.
         self.measure("first-backup", cli.name, cli.first_backup, self.wants("backup", "restore"))
         for tool in (cli, ui):
@@ -149,25 +157,31 @@ def cell(value: float | None, width: int, digits: int) -> str:
     return ("-" if value is None else f"{value:.{digits}f}").rjust(width)
 
 
+def select(size: str, via: str | None, named: set[str]) -> dict[str, set[str]]:
+    """Returns the operations of the CLI and of the UI."""
+    selected = {}
+    for tool in (Cli.name, Ui.name):
+        operations = set(OPERATIONS) if "all" in named else set(named or DEFAULTS[size][tool])
+        if size == "large":
+            operations.discard("replicas")
+        if tool == Ui.name:
+            operations -= ONLY_CLI
+        selected[tool] = operations if via in (None, tool.lower()) else set()
+    return selected
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/bench everyday", description=__doc__)
     parser.add_argument("--compose", type=Path, required=True)
     parser.add_argument("--size", choices=COPIES, required=True)
-    parser.add_argument("--via", choices=("cli", "ui", "both"))
+    parser.add_argument("--via", choices=("cli", "ui"))
     parser.add_argument("--json", action="store_true")
     parser.add_argument("--transcript", action="store_true")
     parser.add_argument("operations", nargs="*", metavar="OPERATION")
     options = parser.parse_args()
-    if unknown := set(options.operations) - set(OPERATIONS):
-        parser.error(f"unknown operation {min(unknown)}; choose from {', '.join(OPERATIONS)}")
-    cli = set(options.operations or OPERATIONS)
-    ui = set(cli)
-    if options.size == "large":
-        cli.discard("replicas")
-        ui.discard("replicas")
-    run = Run(
-        options.size, {Cli.name: set() if options.via == "ui" else cli, Ui.name: set() if options.via == "cli" else ui}
-    )
+    if unknown := set(options.operations) - {"all", *OPERATIONS}:
+        parser.error(f"unknown operation {min(unknown)}; choose from all, {', '.join(OPERATIONS)}")
+    run = Run(options.size, select(options.size, options.via, set(options.operations)))
     try:
         run.everything(options.compose)
     except Fault as fault:

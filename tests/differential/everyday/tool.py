@@ -93,11 +93,10 @@ class Tool(ABC):
         return self.under_traffic(self.roll_back, has_new_code=True)
 
     def scale(self, replicas: int) -> None:
-        if self.project.replicas != replicas:
-            self.project.replicas = replicas
-            self.project.write()
-            self.prepare()
-            self.settle()
+        self.project.replicas = replicas
+        self.project.write()
+        self.prepare()
+        self.settle()
 
     def broken(self) -> Figures:
         working = self.project.version
