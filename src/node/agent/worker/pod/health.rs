@@ -4,8 +4,8 @@
 //! runs the same command more often, and a pass makes the container healthy in the record. A container
 //! that may recover stays starting in the record while the engine calls it unhealthy.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use swarmr_runtime::probe::ExecOutcome;
@@ -16,11 +16,14 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::PodWorker;
+use crate::backoff::Backoff;
 use crate::task::pod::record::Instance;
 use crate::worker::limit::ConcurrencyLimit;
 
-/// The pause between the agent's checks, unless the check has a start interval.
-const START_INTERVAL: Duration = Duration::from_secs(1);
+/// The pauses between the agent's checks, unless the check has a start interval.
+const CHECK_PAUSES: Backoff = Backoff::new(Duration::from_millis(125), Duration::from_secs(1));
+/// The pauses between looks at a container's ports, which cost far less than a check.
+const PORT_PAUSES: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(100));
 
 /// The background task that checks a starting container until it passes.
 pub(super) struct EarlyCheck {
@@ -87,8 +90,11 @@ impl PodWorker {
         let checked = self.checked.clone();
         let has_passed = Arc::new(AtomicBool::new(false));
         let result = has_passed.clone();
+        let routes = self.config.spec.routes();
+        // Of several containers, the one that listens may wait for this one's health.
+        let is_routed = self.is_plain && routes.iter().any(|it| it.redirect_to.is_none());
         let running = tokio::spawn(async move {
-            if check_until_passed(&*runtime, &limit, &container).await {
+            if check_until_passed(&*runtime, &limit, &container, is_routed).await {
                 result.store(true, Ordering::Release);
                 checked.notify_one();
             }
@@ -100,37 +106,41 @@ impl PodWorker {
     }
 }
 
-/// Returns `false` if the agent cannot run the container's check.
+/// Returns `false` if the agent cannot run the container's check. A task that `is_routed` is not ready
+/// before it listens, so it is checked from that moment on.
 async fn check_until_passed(
     runtime: &dyn Runtime,
     limit: &ConcurrencyLimit,
     container: &ContainerStatus,
+    is_routed: bool,
 ) -> bool {
     let id = container.id.to_string();
+    let mut pauses = CHECK_PAUSES;
     let check = loop {
         match runtime.health_command(&id).await {
             Ok(Some(check)) => break check,
-            Err(error) if error.is_passing() => sleep(START_INTERVAL).await,
+            Err(error) if error.is_passing() => sleep(pauses.pause()).await,
             Ok(None) | Err(_) => return false,
         }
     };
     loop {
-        sleep(check.start_interval.unwrap_or(START_INTERVAL)).await;
         // The images of PostgreSQL and MySQL initialize their data with a temporary server. It has no
         // port but passes the usual checks, and frequent ones would always meet it.
-        if check.exposes_port && !may_listen(runtime, container).await {
-            continue;
+        let mut port_pauses = PORT_PAUSES;
+        while (check.exposes_port || is_routed) && !may_listen(runtime, container).await {
+            sleep(port_pauses.pause()).await;
         }
         let outcome = limit.run(runtime.exec(&id, &check.exec)).await;
         if matches!(outcome, Ok(ExecOutcome::Exited { code: 0, .. })) {
             return true;
         }
+        sleep(check.start_interval.unwrap_or_else(|| pauses.pause())).await;
     }
 }
 
 /// Returns whether a container listens on any TCP port, or its ports cannot be observed.
 async fn may_listen(runtime: &dyn Runtime, container: &ContainerStatus) -> bool {
-    let ports = Vec::from_iter(1..=u16::MAX);
-    let listened = runtime.listened_ports(container.pid, &ports).await;
+    static PORTS: LazyLock<Vec<u16>> = LazyLock::new(|| Vec::from_iter(1..=u16::MAX));
+    let listened = runtime.listened_ports(container.pid, &PORTS).await;
     listened.is_none_or(|it| !it.all.is_empty())
 }
