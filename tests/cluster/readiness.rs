@@ -50,6 +50,25 @@ fn the_first_deployment_with_these_rules_keeps_the_tasks() -> Result<()> {
 }
 
 #[test]
+fn a_parallelism_of_one_ends_the_batches() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let web = |image: &str| json!({"image": image, "scale": 6});
+    deploy(node, folder.path(), "deploy", web("web:1"))?.ok()?;
+    let second = deploy(node, folder.path(), "deploy", web("web:2"))?;
+    assert!(
+        second.succeeded() && second.to_string().contains("updated in batches"),
+        "{second}"
+    );
+    let has_batches = || run(node, "service inspect shop_web").contains("UpdatesInBatches");
+    assert!(has_batches());
+    run(node, "service update -d --update-parallelism 1 shop_web");
+    assert!(!has_batches());
+    Ok(())
+}
+
+#[test]
 fn an_unhealthy_new_task_fails_its_release_with_the_output_of_its_check() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

@@ -246,6 +246,19 @@ impl Planner<'_> {
             format!("the release waits until these servers {condition}: {names}")
         });
         self.preview.notes.extend(notes);
+        let batched = servers
+            .iter()
+            .filter(|spec| spec.updates_in_batches() && spec.replicas() != Some(1))
+            .filter(|spec| {
+                spec.ordered().is_none() && self.state.service_named(&spec.name).is_some()
+            });
+        let names = Vec::from_iter(batched.map(|spec| spec.name.as_str()));
+        if !names.is_empty() {
+            self.preview.notes.push(format!(
+                "these servers are updated in batches, unless deploy.update_config.parallelism is set: {}",
+                names.join(", ")
+            ));
+        }
     }
 
     pub(super) fn baseline(&self) -> Baseline {

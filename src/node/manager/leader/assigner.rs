@@ -85,6 +85,11 @@ impl Assigner {
         self.tables.subscribe()
     }
 
+    /// See [`Draining::confirmed_index`].
+    pub(super) fn withdrawals(&self) -> watch::Receiver<u64> {
+        self.draining.confirmed_index()
+    }
+
     /// Records that a node has opened a session. It needs no pass, which would cost as much as all
     /// nodes' assignments.
     pub(super) fn connected(&mut self, node: NodeId) {

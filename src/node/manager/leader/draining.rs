@@ -18,6 +18,7 @@ use swarmr_state::State;
 use swarmr_state::assignment::Stamp;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{DesiredState, TaskState};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::sessions::Sessions;
@@ -35,12 +36,18 @@ pub(super) struct Draining {
     /// The confirmed tasks that have requests in flight, each with its deadline.
     finishing: BTreeMap<TaskId, Instant>,
     drained: BTreeSet<TaskId>,
+    /// The log index up to which the stopping tasks have been recorded.
+    recorded: u64,
+    /// The log index up to which no stopping task waits for confirmations.
+    confirmed: watch::Sender<u64>,
 }
 
 /// Tasks that began to stop together, and so wait for the same nodes. It is never empty.
 #[derive(Debug)]
 struct Batch {
     began_at: Instant,
+    /// A log index at which none of them was stopping yet.
+    after: u64,
     tasks: BTreeSet<TaskId>,
 }
 
@@ -69,12 +76,19 @@ impl Draining {
                     self.waiting.insert(id, stamp);
                     let batch = self.batches.entry(stamp).or_insert_with(|| Batch {
                         began_at: Instant::now(),
+                        after: self.recorded,
                         tasks: BTreeSet::new(),
                     });
                     batch.tasks.insert(id);
                 }
             }
         }
+        self.recorded = state.index();
+    }
+
+    /// Follows the log index up to which all stopping tasks have left every node's load balancer.
+    pub(super) fn confirmed_index(&self) -> watch::Receiver<u64> {
+        self.confirmed.subscribe()
     }
 
     /// Returns the tasks that may be signalled.
@@ -102,6 +116,9 @@ impl Draining {
             }
             false
         });
+        let oldest = self.batches.values().next();
+        self.confirmed
+            .send_replace(oldest.map_or(self.recorded, |batch| batch.after));
         let before = self.drained.len();
         let finished = self.finishing.extract_if(.., |task, deadline| {
             *deadline <= now || !sessions.has_requests_in_flight(*task)
@@ -224,12 +241,15 @@ mod tests {
         sessions.open(NODE, 1, 1, Outbox::default());
         sessions.assign(NODE, cache.assignment(&state, NODE, stamp(1)).unwrap());
         assert!(!draining.confirm(&state, &sessions));
+        let confirmed = draining.confirmed_index();
+        assert!(*confirmed.borrow() < state.touched().assignments());
 
         // A later change of the task does not restart its wait.
         draining.record_stopping(&state, &[task], stamp(2));
         sessions.applied(NODE, stamp(1), 1);
         assert!(draining.confirm(&state, &sessions));
         assert_eq!(*draining.drained(), BTreeSet::from([task]));
+        assert!(*confirmed.borrow() >= state.touched().assignments());
         assert_eq!(draining.next_deadline(), None);
 
         report(&mut state, task, TaskState::Shutdown);

@@ -173,7 +173,9 @@ pub(crate) fn lead(
         TransferReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
     let protection =
         ProtectionReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
-    let release_planner = releases::run(store.clone(), inspector, failures.clone());
+    let assigner = Assigner::new(term);
+    let withdrawals = assigner.withdrawals();
+    let release_planner = releases::run(store.clone(), inspector, withdrawals, failures.clone());
     let protection_planner = protection::plan(store.clone(), failures.clone());
     tracker.spawn_critical(members::run(
         store.clone(),
@@ -220,7 +222,6 @@ pub(crate) fn lead(
     tracker.spawn_critical(term_ended.clone().run_until_cancelled_owned(checking));
     let heartbeats = Heartbeats::default();
     let receptionist = Receptionist::new(term);
-    let assigner = Assigner::new(term);
     let tables = assigner.tables();
     let leader = Leader {
         store,

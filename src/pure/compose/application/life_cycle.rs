@@ -53,8 +53,8 @@ impl Application {
     /// Returns whether a service is deployed without a restart policy. It may rely on running again after
     /// an exit with 0, and a new policy would replace its tasks.
     fn has_swarms_policy(&self, name: &str) -> bool {
-        let mut deployed = self.deployed.iter();
-        deployed.any(|spec| spec.name == name && spec.task_template.restart_policy.is_none())
+        let deployed = self.deployed.named(name);
+        deployed.is_some_and(|spec| spec.task_template.restart_policy.is_none())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Converts `x-swarmr.readiness` and `expose`.
+//! Converts `x-swarmr.readiness` and `expose`, and notes whether the file sets the pace of updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use swarmr_spec::extension::Readiness;
 
 use crate::fields::Fields;
+use crate::node::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rules {
@@ -29,6 +30,7 @@ pub(super) fn of_services(
             let readiness = Readiness {
                 waits_for_port: chosen != Rules::IgnorePorts,
                 checks_responses: chosen != Rules::IgnoreErrors,
+                updates_in_batches: !sets_pace(service),
                 expose: exposed_ports(service),
                 ..Readiness::default()
             };
@@ -47,6 +49,26 @@ fn rules(fields: &mut Fields<'_>) -> Option<Rules> {
     ];
     let mut own = fields.split_off("x-swarmr", &["readiness"]);
     own.word("readiness", &words)
+}
+
+/// A spec cannot show this, because it has a parallelism of 1 also by default.
+fn sets_pace(service: &Fields<'_>) -> bool {
+    let setting = |section: &str, config: &str, key: &str| {
+        let value = service.peek(section)?.get(config)?.get(key)?;
+        (value.value != Value::Null).then_some(())
+    };
+    let has_any = |section: &str, configs: [&str; 2], keys: &[&str]| {
+        let mut pairs = configs
+            .iter()
+            .flat_map(|config| keys.iter().map(move |key| (config, key)));
+        pairs.any(|(config, key)| setting(section, config, key).is_some())
+    };
+    let own = ["max_surge", "max_unavailable", "recreate", "steps"];
+    has_any(
+        "deploy",
+        ["update_config", "rollback_config"],
+        &["parallelism", "delay"],
+    ) || has_any("x-swarmr", ["update", "rollback"], &own)
 }
 
 /// Returns the lowest TCP ports of `expose`.

@@ -15,7 +15,7 @@ use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
-use super::rollout::probation;
+use super::rollout::{batches, probation};
 
 /// Outside of a release, services are written one after the other, so a dependency's update can begin, and
 /// even fail, this long before that of its dependant.
@@ -74,7 +74,10 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Opt
         .depends_on
         .iter()
         .filter(|dependency| dependency.on_update || !for_update)
-        .filter_map(|dependency| unmet_dependency(reconciler.state, dependency, for_update))
+        .filter_map(|dependency| {
+            let awaits_update = for_update && !is_monitored_alongside(reconciler, dependency);
+            unmet_dependency(reconciler.state, dependency, awaits_update)
+        })
         .find(|it| {
             !is_rollback
                 || it.condition == Condition::Completed
@@ -83,6 +86,20 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Opt
         .or_else(|| update_before_migration(reconciler))
         .or_else(|| unfinished_migration(reconciler))
         .or_else(|| absent_for_rerun(reconciler))
+}
+
+/// Returns whether a server's update may begin during the monitor time of its dependency. The release
+/// undoes both if either fails, which it cannot do for a job.
+fn is_monitored_alongside(reconciler: &ServiceReconciler<'_>, dependency: &Dependency) -> bool {
+    let state = reconciler.state;
+    let awaited = state.find_service_named(&dependency.service);
+    reconciler.service.spec.updates_in_batches()
+        && changing_release(reconciler).is_some()
+        && awaited.is_some_and(|it| {
+            it.spec.stack() == reconciler.service.spec.stack()
+                && batches::is_only_monitored(state, it)
+        })
+        && !state.is_job(reconciler.service)
 }
 
 /// A migration waits for the updates of its dependencies and of theirs, whatever their conditions are. It

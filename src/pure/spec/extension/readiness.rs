@@ -25,6 +25,10 @@ pub struct Readiness {
     /// they did not before.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub checks_responses: bool,
+    /// Whether updates and rollbacks replace a third of the tasks at a time, once a new one has run for
+    /// the monitor time. It has no effect with steps, a delay, or any pace but a parallelism of 1.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub updates_in_batches: bool,
     /// The TCP ports on which it serves other containers, as in Compose's `expose`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub expose: Vec<u16>,
@@ -58,6 +62,10 @@ impl ServiceSpec {
             && !self.has_health_check()
             && options.readiness_probe.is_none()
             && options.startup_probe.is_none()
+    }
+
+    pub fn updates_in_batches(&self) -> bool {
+        self.readiness().is_some_and(|it| it.updates_in_batches)
     }
 
     /// Returns the TCP ports that the service declares with `expose`.

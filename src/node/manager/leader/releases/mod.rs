@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `ports` | Nothing outside the cluster holds a port that the release needs |
 //! | `routes`, `traffic` | No routed server answers with 5xx where it did not before |
+//! | `supervisor` | No node sends requests to a task that the release has replaced |
 //! | `exits` | The tasks of the changed services still run |
 //!
 //! Each check has a deadline, after which a node that has not answered counts as having confirmed.
@@ -27,6 +28,7 @@ use futures::stream::FuturesUnordered;
 use swarmr_plan::ReleaseFault;
 use swarmr_state::command::ReleaseStep;
 use swarmr_state::{Reply, State};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::ports::PortCheck;
@@ -45,7 +47,12 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Ends when the store is closed. It notices a release as early as the planner does, because the routes
 /// must be requested before their old tasks stop.
-pub(super) async fn run(store: Store, inspector: Arc<dyn ReleaseInspector>, failures: Failures) {
+pub(super) async fn run(
+    store: Store,
+    inspector: Arc<dyn ReleaseInspector>,
+    withdrawals: watch::Receiver<u64>,
+    failures: Failures,
+) {
     let mut states = store.watch();
     let mut seen = Arc::new(State::default());
     let mut unfinished = BTreeSet::new();
@@ -54,7 +61,8 @@ pub(super) async fn run(store: Store, inspector: Arc<dyn ReleaseInspector>, fail
         let state = states.borrow_and_update().clone();
         for key in changed_releases(&seen, &state) {
             if unfinished.insert(key.clone()) {
-                let supervisor = Supervisor::new(store.clone(), inspector.clone(), key);
+                let supervisor =
+                    Supervisor::new(store.clone(), inspector.clone(), withdrawals.clone(), key);
                 finishing.push(finish(supervisor, failures.clone()));
             }
         }
@@ -121,6 +129,7 @@ async fn verify(
 ) -> Result<ReleaseStep, ReleaseFault> {
     loop {
         tokio::try_join!(routes.run(supervisor), ports.run(supervisor))?;
+        supervisor.wait_for_withdrawals().await;
         if exits::confirm(supervisor).await?
             && let Some(step) = supervisor.final_verdict().await
         {

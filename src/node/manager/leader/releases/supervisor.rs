@@ -16,7 +16,7 @@ use swarmr_state::{Named as _, State};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::CHECK_INTERVAL;
+use super::{CHECK_INTERVAL, PATIENCE};
 use crate::peers;
 use crate::store::Store;
 
@@ -41,16 +41,24 @@ pub(super) struct Supervisor {
     pub(super) store: Store,
     pub(super) key: ReleaseKey,
     inspector: Arc<dyn ReleaseInspector>,
+    /// The log index up to which all stopping tasks have left the nodes' load balancers.
+    withdrawals: watch::Receiver<u64>,
     /// Whether the release has succeeded, as far as the state shows.
     converged: watch::Sender<bool>,
 }
 
 impl Supervisor {
-    pub(super) fn new(store: Store, inspector: Arc<dyn ReleaseInspector>, key: ReleaseKey) -> Self {
+    pub(super) fn new(
+        store: Store,
+        inspector: Arc<dyn ReleaseInspector>,
+        withdrawals: watch::Receiver<u64>,
+        key: ReleaseKey,
+    ) -> Self {
         Self {
             store,
             key,
             inspector,
+            withdrawals,
             converged: watch::Sender::new(false),
         }
     }
@@ -109,6 +117,14 @@ impl Supervisor {
             () = sleep(length) => {}
             true = converging, if !had_converged => {}
         }
+    }
+
+    /// Waits until the tasks that are stopping now get no new requests, so that a client that is told of the
+    /// success reaches only the new code.
+    pub(super) async fn wait_for_withdrawals(&self) {
+        let index = self.store.state().touched().assignments();
+        let mut withdrawals = self.withdrawals.clone();
+        let _ = timeout(PATIENCE, withdrawals.wait_for(|it| *it >= index)).await;
     }
 
     pub(super) fn node_name(&self, id: NodeId) -> String {

@@ -445,6 +445,26 @@ fn servers_wait_for_their_exposed_ports_unless_the_file_says_otherwise() {
 }
 
 #[test]
+fn a_server_is_updated_in_batches_unless_its_file_sets_a_pace() {
+    for (keys, expected) in [
+        ("deploy: {replicas: 9}", true),
+        (
+            "deploy: {update_config: {order: start-first, monitor: 1m}}",
+            true,
+        ),
+        ("x-swarmr: {update: {progress_deadline: 2m}}", true),
+        ("deploy: {update_config: {parallelism: 1}}", false),
+        ("deploy: {update_config: {delay: 0s}}", false),
+        ("deploy: {rollback_config: {parallelism: 1}}", false),
+        ("x-swarmr: {update: {max_surge: 1}}", false),
+        ("x-swarmr: {readiness: swarm}", false),
+    ] {
+        let specs = deploying(&format!("web: {{image: a, {keys}}}"), "", Vec::new());
+        assert_eq!(specs[0].updates_in_batches(), expected, "{keys}");
+    }
+}
+
+#[test]
 fn the_responses_of_a_routed_server_count_unless_it_has_a_check() {
     for (keys, expected) in [
         ("x-swarmr: {routes: [a.test=80]}", true),

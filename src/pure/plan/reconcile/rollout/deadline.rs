@@ -8,7 +8,7 @@ use swarmr_state::objects::service::{Rollout, RolloutState};
 use swarmr_state::objects::task::TaskState;
 
 use super::failure_policy::Reason;
-use super::{flight, update};
+use super::{batches, flight, update};
 use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Counts the slots that have newly missed the deadline as failures, and marks them overdue, so
@@ -23,6 +23,7 @@ pub(crate) fn count_overdue(
     if !record.state.is_active() {
         return None;
     }
+    let earliest = batches::last_progress(reconciler).unwrap_or_default() + allowed;
     let waited_for: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.is_wanted())
@@ -39,6 +40,7 @@ pub(crate) fn count_overdue(
         .collect();
     let mut reason = None;
     for (slot, ends_at, task) in waited_for {
+        let ends_at = ends_at.max(earliest);
         if ends_at > reconciler.now {
             reconciler.wake(ends_at);
         } else if record.overdue.insert(slot) {

@@ -1,5 +1,6 @@
 //! Deliberate replacement of running tasks: updates, rollbacks, drains and rebalancing.
 
+pub(crate) mod batches;
 pub(crate) mod deadline;
 pub(crate) mod drain;
 pub(crate) mod failure_policy;

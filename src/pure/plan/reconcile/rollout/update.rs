@@ -16,7 +16,7 @@ use swarmr_state::{Feature, Task};
 
 use super::flight::{self, InFlightSlots, Progress};
 use super::strategy::{Pacer, Strategy};
-use super::{drain, probation, steps};
+use super::{batches, drain, probation, steps};
 use crate::nodes::admission::Admission;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
@@ -68,7 +68,9 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     let mut dirty = Vec::new();
     let mut blocked = Vec::new();
     let mut moving = 0;
-    let mut flight = InFlightSlots::new(strategy.in_flight_limit(&policy));
+    let total = slots.len() as u64;
+    let batch = batches::size(reconciler, &policy, total, keeps_old);
+    let mut flight = InFlightSlots::new(batch.or(strategy.in_flight_limit(&policy)));
     for slot in reconciler.unsettled(slots) {
         match classify(reconciler, slot, &policy, keeps_old) {
             SlotState::Clean(progress) => flight.note(reconciler, progress),
@@ -103,7 +105,6 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         };
         return reconciler.wait(wait);
     }
-    let total = slots.len() as u64;
     let clean = total - dirty.len() as u64 - blocked.len() as u64 - moving;
     let stage = steps::next(reconciler).map(|step| step.stage(total));
     let mut remaining = stage.map_or(u64::MAX, |stage| stage.slots.saturating_sub(clean));
@@ -153,8 +154,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
             steps::resume(reconciler);
         }
         let stage = stage.filter(|_| unfinished);
-        let monitor = monitor_time(reconciler, &policy);
-        record(reconciler, settled, monitor, stage);
+        record(reconciler, settled, &policy, stage);
     }
 }
 
@@ -187,8 +187,12 @@ fn show_dependency(reconciler: &mut ServiceReconciler<'_>, unmet: Option<&Unmet>
     rollout.has_unmet_dependency = is_recorded && unmet.is_some();
 }
 
-/// Returns how long the settled slots are monitored. Only an update waits for its error rate.
-fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Nanos {
+/// Returns until when the settled slots are monitored. Only an update waits for its error rate.
+fn monitor_end(
+    reconciler: &ServiceReconciler<'_>,
+    policy: &UpdatePolicy,
+    settled_at: Timestamp,
+) -> Timestamp {
     let monitor = match &reconciler.rollout {
         _ if !reconciler.semantics().applies_failure_policy => Nanos::ZERO,
         Some(rollout) if rollout.is_update() => {
@@ -196,12 +200,16 @@ fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Na
         }
         _ => policy.monitor,
     };
-    if probation::protects_routes(reconciler, policy) {
-        // The old task serves until the probation ends, and should have left the proxies by the time
-        // that clients report success.
-        monitor.max(probation::with_report_latency(probation::length(policy)))
+    let old_tasks_serve = if probation::protects_routes(reconciler, policy) {
+        probation::length(policy)
     } else {
-        monitor
+        Nanos::ZERO
+    };
+    match batches::monitored_since(reconciler) {
+        // The release itself waits until the old tasks have left the proxies.
+        Some(since) => since + monitor.max(old_tasks_serve),
+        // They should have left by the time that clients report success.
+        None => settled_at + monitor.max(probation::with_report_latency(old_tasks_serve)),
     }
 }
 
@@ -353,7 +361,7 @@ const fn spend(remaining: &mut u64) -> bool {
 fn record(
     reconciler: &mut ServiceReconciler<'_>,
     settled: bool,
-    monitor: Nanos,
+    policy: &UpdatePolicy,
     stage: Option<Stage>,
 ) {
     let now = reconciler.now;
@@ -366,7 +374,7 @@ fn record(
         complete(&mut rollout, now);
     } else {
         let since = *rollout.settled_at.get_or_insert(now);
-        let until = since + monitor;
+        let until = monitor_end(reconciler, policy, since);
         if until > now {
             reconciler.wake(until);
             reconciler.wait(Wait::Monitor(until));

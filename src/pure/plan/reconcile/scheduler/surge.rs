@@ -23,7 +23,7 @@ use crate::nodes::capacity::nominated_node;
 use crate::nodes::filters::Requirements;
 use crate::reconcile::budget::Budget;
 use crate::reconcile::reconciler::ServiceReconciler;
-use crate::reconcile::rollout::{handover, strategy};
+use crate::reconcile::rollout::{batches, handover, strategy};
 
 const GIVEN_UP: &str = "its node has failed, and its replacement needs its share of the quota";
 
@@ -134,9 +134,15 @@ fn find_blocker(
         .filter(|other| !other.is_wanted() && other.occupies_node() && !reconciler.is_lost(other))
         .cloned()
         .collect();
+    let is_allowed = || {
+        if task.in_move {
+            Budget::of(reconciler).allows(old)
+        } else {
+            batches::may_stop_first(reconciler, old)
+        }
+    };
     let may_stop = handover::is_outgoing(reconciler, old)
-        || (strategy::may_stop_first(reconciler, old)
-            && (!task.in_move || Budget::of(reconciler).allows(old)));
+        || (strategy::may_stop_first(reconciler, old) && is_allowed());
     (may_stop && !fits(&leaving)).then(|| old.clone())
 }
 

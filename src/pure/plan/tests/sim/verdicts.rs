@@ -1,15 +1,11 @@
 //! The verdict on a release, by the kind of its service, its restart policy, and how its tasks end.
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 use swarmr_plan::finish_release;
 use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{Nanos, ServiceId, ServiceSpec};
-use swarmr_state::command::{ReleaseCommit, ReleaseStep, ReleaseVerdict, ServiceChange};
-use swarmr_state::objects::release::ReleaseOrigin;
-use swarmr_state::objects::release_progress::{Baseline, ReleaseFailureKind};
-use swarmr_state::{Op, Reply};
+use swarmr_state::command::{ReleaseStep, ReleaseVerdict, ServiceChange};
+use swarmr_state::objects::release_progress::ReleaseFailureKind;
 
 use self::Outcome::{Completed, Failed, Runs, Waits};
 use crate::agents::Image::{self, Crashes, Exits, Hangs, Works};
@@ -54,40 +50,7 @@ fn release(world: &mut World, words: &str, behaviour: Image, is_running: bool) -
     let image = format!("app:{}", world.id());
     world.agents.set_image(&image, behaviour);
     let spec = spec(words, &image);
-    let effect = match world.state.service(ID) {
-        Some(service) => Op::UpdateService {
-            id: ID,
-            version: service.meta.version,
-            change: Box::new(ServiceChange::Spec(spec)),
-            login: None,
-        },
-        None => Op::CreateService {
-            id: ID,
-            spec: Box::new(spec),
-            login: None,
-        },
-    };
-    let commit = ReleaseCommit {
-        stack: "shop".to_owned(),
-        author: "ci".to_owned(),
-        origin: ReleaseOrigin::Deploy(Arc::default()),
-        seen: world.state.index(),
-        effects: vec![effect],
-        removals: Vec::new(),
-        skips_migrations: false,
-        skipped: [].into(),
-        baseline: Baseline {
-            running: is_running.then_some(ID).into_iter().collect(),
-            ..Baseline::default()
-        },
-        always_rolls_back: true,
-        timeout: None,
-        is_rotation: false,
-        snapshot: None,
-        inputs: None,
-    };
-    let reply = world.propose(ReleaseStep::Commit(commit).into());
-    assert!(matches!(reply, Reply::Written { .. }), "{reply:?}");
+    world.begin_release([(ID, spec)], is_running.then_some(ID).into_iter().collect());
     let mut result = None;
     for second in 1..=PATIENCE_S {
         world.advance(Nanos::from_secs(1), |_| {});

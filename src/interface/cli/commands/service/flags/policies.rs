@@ -111,6 +111,11 @@ impl PolicyFlags {
                 "--update-* and --rollback-* cannot be used with jobs, which have no rolling updates",
             ));
         }
+        let readiness = spec.swarmr.as_mut().and_then(|it| it.readiness.as_mut());
+        if let Some(readiness) = readiness {
+            // A parallelism of 1 would otherwise read as the default.
+            readiness.updates_in_batches &= update.parallelism.or(rollback.parallelism).is_none();
+        }
         update.apply(&mut spec.update_config);
         rollback.apply(&mut spec.rollback_config);
         Ok(())
