@@ -1,7 +1,7 @@
 //! Compares this node's fault score with those of other nodes, with or without a daemon.
 //!
-//! A node withdraws while a third of the nodes that answer are ready and have a lower score. The node
-//! with the lowest score therefore never does, and one without a fault asks no other.
+//! A node withdraws while more than a third of the nodes that answer are ready and have a lower score. The
+//! node with the lowest score therefore never does, and one without a fault asks no other.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

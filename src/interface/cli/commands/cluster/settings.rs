@@ -29,7 +29,7 @@ pub(crate) struct SettingFlags {
     /// immediately [default: 168h, which is 7 days]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     volume_retention: Option<Nanos>,
-    /// Back up the cluster's state, and every bound volume without a setting of its own, such as
+    /// Back up the cluster's state, and every named volume without a setting of its own, such as
     /// to=offsite,schedule=@daily,keep-daily=7; needs a "swarmr backup destination" [default: off]
     #[arg(long, value_name = "POLICY|off")]
     backup: Option<Setting<BackupPolicy>>,

@@ -27,8 +27,8 @@ const CONTINUE: &str =
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  swarmr upgrade swarmr-0.2.0-linux-amd64.tar.gz swarmr-0.2.0-linux-arm64.tar.gz
-  swarmr upgrade swarmr_0.2.0_amd64.deb --ssh ssh://root@a --ssh ssh://root@b
+  swarmr upgrade swarmr-0.4.0-linux-amd64.tar.gz swarmr-0.4.0-linux-arm64.tar.gz
+  swarmr upgrade swarmr_0.4.0_amd64.deb --ssh ssh://root@a --ssh ssh://root@b
   swarmr upgrade --rollback")]
 pub(crate) struct UpgradeArgs {
     /// Release archive, .deb, .rpm or program; one for each architecture and package format in the
@@ -46,8 +46,8 @@ pub(crate) struct UpgradeArgs {
     /// --hold-level=false"
     #[arg(long)]
     hold_level: bool,
-    /// Reach the node on this host over SSH, because its release has no upgrade command or it
-    /// refuses upgrades through the cluster; may be repeated
+    /// Reach the node on this host over SSH, because it refuses upgrades through the cluster; may
+    /// be repeated
     #[arg(long, value_name = "ssh://[USER@]HOST")]
     ssh: Vec<SshAddress>,
     /// Leave this node as it is; may be repeated
