@@ -454,6 +454,17 @@ fn key_fields(code: &str) -> Vec<String> {
     fields
 }
 
+/// A profile inherits the settings of single packages, and they win over its own default.
+#[test]
+fn release_files_inherit_no_unoptimised_package() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the manifest");
+    let (_, profiles) = manifest.split_once("[profile.release]").expect("a profile");
+    let (release, optimized) = profiles.split_once("[profile.optimized]").expect("another");
+    let packages = release.lines().filter_map(|it| it.strip_suffix(" = 0"));
+    let inherited = packages.filter(|key| !optimized.contains(&format!("\n{key} = ")));
+    assert_eq!(Vec::from_iter(inherited), [""; 0]);
+}
+
 #[test]
 fn every_mutant_still_applies() {
     let check = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/mutants"))
