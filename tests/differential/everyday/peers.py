@@ -74,7 +74,10 @@ class Compose(Tool):
         return timed(restart_all)
 
     def remove(self) -> None:
-        self.compose("down", "--volumes")
+        # `down` can fail on an endpoint that the engine has leaked during the restarts.
+        self.compose("rm", "--stop", "--force")
+        for volume in self.project.names("rows"):
+            ENGINE.delete(f"/volumes/{self.project.name}_{volume}")
 
 
 class Restic:
