@@ -178,7 +178,7 @@ fn networking_state_format_is_compatible_with_releases() {
     let assignment = assignment.unwrap();
     check_sample(&mut group, "assignment", &assignment);
     let mut services = assignment.networks.iter().flat_map(|it| &it.services);
-    let mut service = services.next().unwrap().clone();
+    let mut service = (**services.next().unwrap()).clone();
     service.auth_ports = vec![4180];
     check_sample(&mut group, "service-with-auth-ports", &service);
     let mut network = (**with_range().network(RANGED).unwrap()).clone();

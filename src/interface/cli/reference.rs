@@ -158,6 +158,7 @@ fn item(argument: &Arg) -> String {
         let defaults: Vec<_> = argument
             .get_default_values()
             .iter()
+            .filter(|_| !argument.is_hide_default_value_set())
             .map(|it| it.to_string_lossy())
             .collect();
         for (label, value) in [

@@ -139,11 +139,12 @@ pub(crate) async fn health_command(
     let options = None::<InspectContainerOptions>;
     let found = client.bollard.inspect_container(container, options).await;
     let found = found.map_err(|error| runtime_error(Call::Container, error))?;
-    Ok(found.config.and_then(health_command_of))
+    let has_writable_mount = found.mounts.iter().flatten().any(|it| it.rw == Some(true));
+    Ok((found.config).and_then(|config| health_command_of(config, has_writable_mount)))
 }
 
 /// The engine has merged the image's settings into `config`.
-fn health_command_of(config: ContainerConfig) -> Option<HealthCommand> {
+fn health_command_of(config: ContainerConfig, has_writable_mount: bool) -> Option<HealthCommand> {
     let check = config.healthcheck?;
     let test = check.test?;
     let (kind, words) = test.split_first()?;
@@ -161,6 +162,8 @@ fn health_command_of(config: ContainerConfig) -> Option<HealthCommand> {
         (nanos > 0).then(|| Duration::from_nanos(nanos))
     };
     let exposed = config.exposed_ports.unwrap_or_default();
+    // A `tmpfs` on an image's volume is not among the mounts.
+    let has_data = has_writable_mount || config.volumes.is_some_and(|it| !it.is_empty());
     Some(HealthCommand {
         exec: Exec {
             command,
@@ -168,7 +171,7 @@ fn health_command_of(config: ContainerConfig) -> Option<HealthCommand> {
             ..Exec::default()
         },
         start_interval: duration(check.start_interval),
-        exposes_port: exposed.iter().any(|port| port.ends_with("/tcp")),
+        may_be_database: has_data && exposed.iter().any(|port| port.ends_with("/tcp")),
     })
 }
 
@@ -210,7 +213,24 @@ mod tests {
     use super::*;
 
     fn check(config: Value) -> Option<HealthCommand> {
-        health_command_of(serde_json::from_value(config).unwrap())
+        health_command_of(serde_json::from_value(config).unwrap(), false)
+    }
+
+    #[test]
+    fn a_database_has_both_a_port_and_data() {
+        for (port, volumes, has_writable_mount, expected) in [
+            ("5432/tcp", json!({"/data": {}}), false, true),
+            ("5432/tcp", Value::Null, true, true),
+            ("8000/tcp", Value::Null, false, false),
+            ("53/udp", json!({"/data": {}}), true, false),
+        ] {
+            let test = json!({"Test": ["CMD", "a"]});
+            let config =
+                json!({"Healthcheck": test, "ExposedPorts": {port: {}}, "Volumes": volumes});
+            let config = serde_json::from_value(config).unwrap();
+            let check = health_command_of(config, has_writable_mount).unwrap();
+            assert_eq!(check.may_be_database, expected, "{port} {volumes}");
+        }
     }
 
     #[test]
@@ -219,13 +239,13 @@ mod tests {
         let plain = check(json!({"Healthcheck": in_shell})).unwrap();
         assert_eq!(plain.exec.command, ["/bin/sh", "-c", "a b"]);
         assert_eq!(plain.exec.timeout, CHECK_TIMEOUT);
-        assert!(plain.start_interval.is_none() && !plain.exposes_port);
+        assert!(plain.start_interval.is_none() && !plain.may_be_database);
         let own_shell = check(json!({"Healthcheck": in_shell, "Shell": ["bash", "-c"]})).unwrap();
         assert_eq!(own_shell.exec.command, ["bash", "-c", "a b"]);
         let direct = json!({"Test": ["CMD", "a", "b"], "Timeout": 5});
         let server = check(json!({"Healthcheck": direct, "ExposedPorts": {"80/tcp": {}}})).unwrap();
         assert_eq!(server.exec.command, ["a", "b"]);
-        assert!(server.exposes_port && server.exec.timeout == Duration::from_nanos(5));
+        assert_eq!(server.exec.timeout, Duration::from_nanos(5));
         assert_eq!(check(json!({"Healthcheck": {"Test": ["NONE"]}})), None);
     }
 }

@@ -26,8 +26,9 @@ pub struct Exec {
 pub struct HealthCommand {
     pub exec: Exec,
     pub start_interval: Option<Duration>,
-    /// Whether the container's configuration, which includes that of its image, exposes a TCP port.
-    pub exposes_port: bool,
+    /// Whether the container or its image exposes a TCP port, and has a volume or a writable mount. A port
+    /// alone says little, because workers run the images of web servers.
+    pub may_be_database: bool,
 }
 
 /// How a command ended.

@@ -273,7 +273,7 @@ impl Runtime for FakeRuntime {
                 ..Exec::default()
             },
             start_interval: Some(Duration::from_millis(10)),
-            exposes_port: true,
+            may_be_database: true,
         }))
     }
 

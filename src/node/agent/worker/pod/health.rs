@@ -127,7 +127,7 @@ async fn check_until_passed(
         // The images of PostgreSQL and MySQL initialize their data with a temporary server. It has no
         // port but passes the usual checks, and frequent ones would always meet it.
         let mut port_pauses = PORT_PAUSES;
-        while (check.exposes_port || is_routed) && !may_listen(runtime, container).await {
+        while (check.may_be_database || is_routed) && !may_listen(runtime, container).await {
             sleep(port_pauses.pause()).await;
         }
         let outcome = limit.run(runtime.exec(&id, &check.exec)).await;

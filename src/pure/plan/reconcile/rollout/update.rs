@@ -193,6 +193,10 @@ fn monitor_end(
     policy: &UpdatePolicy,
     settled_at: Timestamp,
 ) -> Timestamp {
+    // Others wait for a job, and one that has exited can no longer fail.
+    if reconciler.state.is_job(reconciler.service) && reconciler.tasks().all(|it| it.has_ended()) {
+        return settled_at;
+    }
     let monitor = match &reconciler.rollout {
         _ if !reconciler.semantics().applies_failure_policy => Nanos::ZERO,
         Some(rollout) if rollout.is_update() => {

@@ -230,6 +230,32 @@ fn a_chain_is_monitored_at_once_but_no_new_task_meets_an_old_dependency() {
     assert!(course.has_succeeded && !course.has_overtaken, "{course:?}");
 }
 
+#[test]
+fn a_migration_that_has_exited_is_not_monitored() {
+    let mut world = cluster(1);
+    let deploy = |world: &mut World, version: u64| {
+        let images = [format!("migrate:{version}"), format!("web:{version}")];
+        world.agents.set_image(&images[0], Image::Exits(1));
+        let migration = server(0, "condition=none", &images[0]);
+        let web = server(
+            1,
+            &format!("{ROUTED} depends=s0:completed,update"),
+            &images[1],
+        );
+        world.begin_release([(id(0), migration), (id(1), web)], BTreeSet::new());
+        world.advance(Nanos::from_secs(6), |_| {});
+        let mut tasks = world.state.tasks_of(id(1));
+        assert!(tasks.any(|it| it.is_serving() && has_image(&world.state, it, &images[1])));
+        drop(tasks);
+        world.advance(Nanos::from_secs(6), |_| {});
+        let active = world.state.active_release(STACK).expect("a release");
+        let step = finish_release(&world.state, active, world.time()).expect("a verdict");
+        world.propose(step.into());
+    };
+    deploy(&mut world, 1);
+    deploy(&mut world, 2);
+}
+
 proptest! {
     #![proptest_config(rounds(200))]
 
