@@ -49,7 +49,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "plan",
-        "clock nodes reconcile autopilot autoscale convergence error_rate release explain protection work_queue",
+        "clock searches nodes reconcile autopilot autoscale convergence error_rate release explain protection work_queue",
     ),
     (
         "agent",

@@ -22,6 +22,7 @@ mod nodes;
 mod protection;
 mod reconcile;
 mod release;
+mod searches;
 mod work_queue;
 
 pub use autopilot::{AutopilotStatus, Voters, choose_managers};

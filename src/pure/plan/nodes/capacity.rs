@@ -12,7 +12,7 @@ use swarmr_state::{Change, NamespaceUsage, Service, State, Task, Usage};
 
 use super::candidate_cache::CandidateCache;
 use super::demand::{Charge, Demand};
-use crate::reconcile::depends::ClearedServices;
+use crate::searches::ClearedServices;
 
 #[derive(Debug)]
 pub(crate) struct CapacityTracker<'a> {

@@ -1,11 +1,9 @@
 //! Start order: evaluates the conditions of a service's dependencies.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use swarmr_spec::extension::dependency::{Condition, Dependency};
-use swarmr_spec::{Mode, Nanos, ServiceId, Timestamp, UpdatePolicy};
+use swarmr_spec::{Mode, Nanos, Timestamp, UpdatePolicy};
 use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::job::{Job, Outcome, completed_by_run};
 use swarmr_state::objects::release_progress::ActiveRelease;
@@ -16,23 +14,11 @@ use swarmr_state::{Service, State, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::rollout::{batches, probation};
+use crate::searches::Search;
 
 /// Outside of a release, services are written one after the other, so a dependency's update can begin, and
 /// even fail, this long before that of its dependant.
 const SAME_RELEASE_WITHIN: Nanos = Nanos::from_secs(10);
-
-/// What a search of indirect dependencies looks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Search {
-    Update,
-    UnfinishedMigration,
-    FailedMigration { since: Timestamp, margin: Nanos },
-}
-
-/// The services below which each search has found nothing in one state. The reconcilers of a pass share
-/// it, or each service of a chain would walk all of those below it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ClearedServices(Rc<RefCell<BTreeMap<Search, BTreeSet<ServiceId>>>>);
 
 /// Returns the first result of `check`, which must depend only on the state and on `search`.
 ///

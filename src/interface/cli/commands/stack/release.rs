@@ -371,6 +371,8 @@ impl ReleaseCommand<'_> {
                 "release {} has failed: rolling back {}",
                 release.release, self.stack
             ));
+            // The rollback may take much longer than the failure did.
+            self.note(&advice_with_keys(&release.message));
         }
         match release.failure.as_ref().and_then(|it| it.task) {
             Some(task) => log_tail(self.context, task).await.unwrap_or_default(),

@@ -22,6 +22,7 @@ use crate::ReconcileResult;
 use crate::nodes::demand::{Demand, Demands};
 use crate::nodes::filters::Requirements;
 use crate::reconcile::rollout::{flight, probation, strategy, update};
+use crate::searches::ClearedServices;
 
 pub(crate) use decisions::Successor;
 
@@ -44,7 +45,7 @@ pub(crate) struct ServiceReconciler<'a> {
     pub(crate) job: Option<Job>,
     /// Whether up-to-date tasks wait until all outdated ones have stopped.
     pub(crate) is_recreating: bool,
-    pub(crate) cleared: depends::ClearedServices,
+    pub(crate) cleared: ClearedServices,
     ids: Ids,
     task_index: TaskIndex<'a>,
     /// Slots that may need a decision, that is, all except those whose single task runs as desired.
@@ -90,7 +91,7 @@ impl<'a> ServiceReconciler<'a> {
             rollout: service.rollout.clone(),
             job: service.job.clone(),
             is_recreating: false,
-            cleared: depends::ClearedServices::default(),
+            cleared: ClearedServices::default(),
             ids: ids(state, id),
             task_index: TaskIndex::of(state.tasks_of(id)),
             unsettled: BTreeSet::new(),

@@ -4,19 +4,15 @@
 //!    tasks keep serving meanwhile, so that a crash takes nothing down.
 //! 2. After that, a third of the slots are replaced at a time. A majority therefore always serves.
 //! 3. Start-first replacements without room for both tasks take turns to stop first.
-//! 4. A release monitors only the first new task on each node, because replicas differ in little else.
 //!
 //! After a tolerated failure, the rollout continues by Docker's rules.
 
-use std::collections::BTreeMap;
-
-use swarmr_spec::{Nanos, NodeId, Timestamp, UpdatePolicy};
+use swarmr_spec::{Nanos, Timestamp, UpdatePolicy};
 use swarmr_state::objects::service::RolloutState;
 use swarmr_state::{Service, State, Task};
 
 use super::strategy::Strategy;
 use super::{flight, probation, update};
-use crate::reconcile::depends;
 use crate::reconcile::reconciler::ServiceReconciler;
 
 const BATCHES: u64 = 3;
@@ -35,11 +31,6 @@ fn govern(reconciler: &ServiceReconciler<'_>) -> bool {
         && policy.delay == Nanos::ZERO
 }
 
-fn govern_without_failure(reconciler: &ServiceReconciler<'_>) -> bool {
-    let rollout = reconciler.rollout.as_ref();
-    govern(reconciler) && rollout.is_some_and(|it| it.failures == 0)
-}
-
 /// Includes those that this reconciliation has created, at the instant of the rollout's start.
 fn new_tasks<'a>(reconciler: &'a ServiceReconciler<'_>) -> impl Iterator<Item = &'a Task> {
     let rollout = reconciler.rollout.as_ref();
@@ -47,18 +38,6 @@ fn new_tasks<'a>(reconciler: &'a ServiceReconciler<'_>) -> impl Iterator<Item = 
     tasks.filter(move |task| {
         rollout.is_some_and(|it| task.meta.created_at >= it.started_at) && reconciler.is_clean(task)
     })
-}
-
-/// Returns when the first of the available new tasks on each node became ready.
-fn first_starts(reconciler: &ServiceReconciler<'_>) -> impl Iterator<Item = Timestamp> + use<> {
-    let mut starts = BTreeMap::<Option<NodeId>, Timestamp>::new();
-    for task in new_tasks(reconciler).filter(|task| reconciler.is_available(task)) {
-        if let Some(since) = task.running_since {
-            let first = starts.entry(task.node).or_insert(since);
-            *first = since.min(*first);
-        }
-    }
-    starts.into_values()
 }
 
 /// Returns how many of `slots` may be in flight, or `None` if the policy decides that. `keeps_old` says
@@ -69,24 +48,19 @@ pub(super) fn size(
     slots: u64,
     keeps_old: bool,
 ) -> Option<u64> {
-    if !govern_without_failure(reconciler) {
+    if !govern(reconciler) || reconciler.rollout.as_ref()?.failures > 0 {
         return None;
     }
     let length = probation::length(policy);
-    if first_starts(reconciler).any(|since| since + length <= reconciler.now) {
+    let has_passed = |task: &Task| {
+        let since = task.running_since.filter(|_| reconciler.is_available(task));
+        since.is_some_and(|since| since + length <= reconciler.now)
+    };
+    if new_tasks(reconciler).any(has_passed) {
         return Some((slots / BATCHES).max(1));
     }
     probation::wake_at_end(reconciler, length);
     Some(1 + u64::from(keeps_old))
-}
-
-/// Returns when the monitor time began, or `None` if it begins once all slots are settled. Only a release
-/// can end that early, because it has the nodes confirm that the last tasks still run.
-pub(super) fn monitored_since(reconciler: &ServiceReconciler<'_>) -> Option<Timestamp> {
-    if !govern_without_failure(reconciler) || depends::changing_release(reconciler).is_none() {
-        return None;
-    }
-    first_starts(reconciler).max()
 }
 
 /// Returns whether `old` may stop to make room for its successor. It may not while another slot is being

@@ -26,21 +26,25 @@ pub(crate) fn length(policy: &UpdatePolicy) -> Nanos {
     with_report_latency(policy.monitor.min(MAX_PROBATION))
 }
 
-/// Returns whether old tasks keep serving routes beside new ones that are on probation. A rollback
-/// removes them as early as it can.
-pub(crate) fn protects_routes(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> bool {
+/// Returns whether old tasks keep serving beside new ones that are on probation. A rollback removes them
+/// as early as it can. Without routes, Swarm's rules do not keep them.
+pub(crate) fn protects_old_tasks(
+    reconciler: &ServiceReconciler<'_>,
+    policy: &UpdatePolicy,
+) -> bool {
     let rollout = reconciler.rollout.as_ref();
+    let spec = &reconciler.service.spec;
     rollout.is_some_and(|it| it.is_unfinished() && !it.state.is_rollback())
         && policy.order == UpdateOrder::StartFirst
         && reconciler.semantics().applies_failure_policy
-        && reconciler.state.serves_routes(&reconciler.service.spec)
+        && (spec.readiness().is_some() || reconciler.state.serves_routes(spec))
 }
 
 /// Returns how long a new task must run, if none of the update's tasks has run that long yet.
 pub(crate) fn required(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Option<Nanos> {
     let rollout = reconciler.rollout.as_ref()?;
-    let protects_routes = protects_routes(reconciler, policy);
-    let is_on_trial = if protects_routes {
+    let protects_old_tasks = protects_old_tasks(reconciler, policy);
+    let is_on_trial = if protects_old_tasks {
         // The first failure of a batch pauses the update, and its other tasks may be about to fail.
         rollout.failures == 0 || rollout.state.is_paused()
     } else {
@@ -54,7 +58,7 @@ pub(crate) fn required(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy
     }
     let length = length(policy);
     let has_passed = |task: &Task| {
-        let ran_until = if protects_routes && task.has_ended() {
+        let ran_until = if protects_old_tasks && task.has_ended() {
             task.status.applied_at
         } else {
             reconciler.now

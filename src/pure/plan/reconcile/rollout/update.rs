@@ -63,7 +63,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         probation::wake_at_end(reconciler, length);
     }
     let keeps_old = probation.is_some()
-        && (strategy.allows_no_downtime() || probation::protects_routes(reconciler, &policy));
+        && (strategy.allows_no_downtime() || probation::protects_old_tasks(reconciler, &policy));
     policy.delay = probation::delay(reconciler, &policy);
     let mut dirty = Vec::new();
     let mut blocked = Vec::new();
@@ -204,17 +204,16 @@ fn monitor_end(
         }
         _ => policy.monitor,
     };
-    let old_tasks_serve = if probation::protects_routes(reconciler, policy) {
-        probation::length(policy)
-    } else {
-        Nanos::ZERO
-    };
-    match batches::monitored_since(reconciler) {
-        // The release itself waits until the old tasks have left the proxies.
-        Some(since) => since + monitor.max(old_tasks_serve),
-        // They should have left by the time that clients report success.
-        None => settled_at + monitor.max(probation::with_report_latency(old_tasks_serve)),
+    if !probation::protects_old_tasks(reconciler, policy) {
+        return settled_at + monitor;
     }
+    // The old task serves until the probation ends, and should have left the proxies by the time that
+    // clients report success. A release has the nodes confirm that instead.
+    let old_tasks_leave = match depends::changing_release(reconciler) {
+        Some(_) => probation::length(policy),
+        None => probation::with_report_latency(probation::length(policy)),
+    };
+    settled_at + monitor.max(old_tasks_leave)
 }
 
 /// Returns whether a new task can run in a slot. It cannot if the slot is tied to a node that

@@ -1,7 +1,7 @@
 //! Releases of servers that are updated in batches. A simulated task takes 2 s to start, or 3 s if the old
 //! one stops first, and is then monitored for 6 s.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use swarmr_plan::finish_release;
@@ -9,7 +9,7 @@ use swarmr_spec::extension::Readiness;
 use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{Nanos, ServiceId, ServiceSpec};
 use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
-use swarmr_state::objects::task::Slot;
+use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::{State, Task};
 
 use crate::agents::Image;
@@ -120,15 +120,15 @@ fn change(world: &mut World, services: &[&str], behaviour: Image) -> Course {
 }
 
 #[test]
-fn a_release_waits_for_the_monitor_time_once() {
+fn a_release_waits_for_its_first_and_its_last_batch() {
     // The spec, the time, the fewest serving slots and the most wanted tasks.
     for (words, expected) in [
         (format!("{ROUTED} replicas=1"), (8, 1, 2)),
         (format!("{ROUTED} replicas=2"), (8, 2, 4)),
-        (format!("{ROUTED} replicas=20"), (14, 20, 26)),
-        (format!("{ROUTED} replicas=60"), (14, 60, 80)),
-        ("replicas=2".to_owned(), (12, 1, 3)),
-        ("replicas=20".to_owned(), (21, 14, 26)),
+        (format!("{ROUTED} replicas=20"), (20, 20, 26)),
+        (format!("{ROUTED} replicas=60"), (20, 60, 80)),
+        ("replicas=2".to_owned(), (18, 1, 3)),
+        ("replicas=20".to_owned(), (27, 14, 26)),
     ] {
         let course = change(&mut cluster(1), &[&words], Image::Works);
         assert!(course.has_succeeded, "{words}: {course:?}");
@@ -157,7 +157,11 @@ fn a_pace_that_was_set_later_wins() {
 #[test]
 fn a_release_that_crashes_soon_reaches_only_the_first_batch() {
     let routed = format!("{ROUTED} replicas=20");
-    for (words, expected) in [(routed.as_str(), (2, 20)), ("replicas=20", (1, 19))] {
+    for (words, expected) in [
+        (routed.as_str(), (2, 20)),
+        ("replicas=20", (1, 19)),
+        ("replicas=1 order=start-first", (1, 1)),
+    ] {
         let course = change(&mut cluster(3), &[words], Image::Crashes(3));
         assert!(!course.has_succeeded, "{words}");
         assert_eq!(
@@ -169,29 +173,34 @@ fn a_release_that_crashes_soon_reaches_only_the_first_batch() {
 }
 
 #[test]
-fn the_first_task_on_each_node_is_monitored() {
-    let mut world = cluster(4);
-    assert!(
-        change(
-            &mut world,
-            &[&format!("{ROUTED} replicas=12")],
-            Image::Works
-        )
-        .has_succeeded
+fn a_crash_of_the_last_replica_fails_the_release() {
+    let mut world = cluster(1);
+    let words = format!("{ROUTED} replicas=9");
+    assert!(release(&mut world, &[&words], Image::Works).has_succeeded);
+    world.begin_release([(id(0), server(0, &words, "new:1"))], [id(0)].into());
+    let last_task = |world: &World| {
+        let mut tasks = world.state.tasks_of(id(0));
+        let is_last = |it: &Task| it.slot == Slot::Replica(9) && it.is_serving();
+        let found = tasks.find(|it| is_last(it) && has_image(&world.state, it, "new:1"));
+        found.map(|it| it.id)
+    };
+    let task = (0..PATIENCE_S).find_map(|_| {
+        world.advance(Nanos::from_secs(1), |_| {});
+        last_task(&world)
+    });
+    world.advance(Nanos::from_secs(3), |_| {});
+    assert!(world.agents.end(task.expect("a task"), TaskState::Failed));
+    world.advance(Nanos::from_secs(2), |_| {});
+    let active = world.state.active_release(STACK).expect("a release");
+    let step = finish_release(&world.state, active, world.time());
+    let has_failed = matches!(
+        step,
+        Some(ReleaseStep::Finish {
+            verdict: ReleaseVerdict::Failed { .. },
+            ..
+        })
     );
-    let mut first_starts = BTreeMap::new();
-    for task in world.state.tasks_of(id(0)).filter(|it| it.is_serving()) {
-        let first = first_starts.entry(task.node).or_insert(task.running_since);
-        *first = task.running_since.min(*first);
-    }
-    assert_eq!(first_starts.len(), 4);
-    let last = first_starts.into_values().max().flatten().expect("a start");
-    let rollout = world
-        .state
-        .service(id(0))
-        .and_then(|it| it.rollout.as_ref());
-    let completed_at = rollout.and_then(|it| it.completed_at).expect("an end");
-    assert!(completed_at >= last + Nanos::from_secs(5));
+    assert!(has_failed, "{step:?}");
 }
 
 #[test]
