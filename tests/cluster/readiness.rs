@@ -61,10 +61,36 @@ fn a_parallelism_of_one_ends_the_batches() -> Result<()> {
         second.succeeded() && second.to_string().contains("updated in batches"),
         "{second}"
     );
-    let has_batches = || run(node, "service inspect shop_web").contains("UpdatesInBatches");
+    let has_batches = || {
+        let inspect = "service inspect -f {{.Spec.Swarmr.Readiness}} shop_web";
+        let readiness = run(node, inspect);
+        assert!(readiness.contains("WaitsForPort"), "{readiness}");
+        readiness.contains("UpdatesInBatches")
+    };
     assert!(has_batches());
     run(node, "service update -d --update-parallelism 1 shop_web");
     assert!(!has_batches());
+    Ok(())
+}
+
+#[test]
+fn a_failed_release_does_not_count_as_scaling() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let deploy = |image: &str, replicas: u64| {
+        let web = json!({"image": image, "scale": replicas, "healthcheck": {"test": "check"}});
+        deploy(node, folder.path(), "deploy", web)
+    };
+    deploy("web:1", 3)?.ok()?;
+    deploy("web:2", 1)?.ok()?;
+    assert!(!deploy("unhealthy:1", 2)?.succeeded());
+    run(node, "stack rollback --to 1 shop");
+    let replicas = run(
+        node,
+        "service inspect -f {{.Spec.Mode.Replicated.Replicas}} shop_web",
+    );
+    assert_eq!(replicas.trim(), "3");
     Ok(())
 }
 

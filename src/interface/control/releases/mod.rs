@@ -226,9 +226,10 @@ impl<'a> Planner<'a> {
 
     fn plan_restore(&mut self, target: &Release) -> Result<(), RequestError> {
         let mut specs = wire::specs(self.state, target);
-        let newest = self.state.newest_release(self.stack);
+        let history = self.state.stack_history(self.stack);
+        let newest = history.and_then(|it| it.releases.iter().rfind(|it| !it.was_rolled_back));
         for spec in &mut specs.services {
-            // A service that was scaled since the newest release keeps its replicas.
+            // A service that was scaled since the newest release in effect keeps its replicas.
             if let Some(released) = newest.and_then(|it| it.service(&spec.name))
                 && let Some(service) = self.state.service(released.id)
                 && let (Mode::Replicated(current), Mode::Replicated(restored)) =
