@@ -45,11 +45,15 @@ fn main() {
     }
     println!("cargo::rustc-link-arg-bins={FOLD}");
 
-    let script = out.join("layout.ld");
-    fs::write(&script, linker_script()).expect("OUT_DIR is writable");
-    let layout = format!("-T{}", script.display());
-    if link_empty_program(&program, &layout).is_some() {
-        println!("cargo::rustc-link-arg-bins={layout}");
+    // Ordering the functions takes minutes on one core, so only the profile `optimized` does it. Cargo
+    // does not pass a profile's own name.
+    if env::var("OPT_LEVEL").is_ok_and(|level| level == "s") {
+        let script = out.join("layout.ld");
+        fs::write(&script, linker_script()).expect("OUT_DIR is writable");
+        let layout = format!("-T{}", script.display());
+        if link_empty_program(&program, &layout).is_some() {
+            println!("cargo::rustc-link-arg-bins={layout}");
+        }
     }
 
     let is_portable = env::var_os("SWARMR_PORTABLE").is_some();
