@@ -20,12 +20,13 @@ EXEMPT = {
     "staged_commits": "exists only during a request",
     "departed": "exists only while tasks stop",
     "volume_moves": "exists only during a move, 64 at most",
+    "unprepared_copies": "one for each stack, and only until its copied data is prepared",
     "attachments": "standalone containers need a real engine",
     "/api/v1/componentstatuses": "constant",
     "/apis/apiregistration.k8s.io/v1/apiservices": "one for each API group",
 }
 DOCKER_READS = [SERVICES, "/tasks", "/nodes", "/networks", "/secrets", "/configs", "/info", "/metrics"]
-NOT_LISTS = {f"{V1}/logs", f"{V1}/openapi.json"}
+NOT_LISTS = {f"{V1}/logs", f"{V1}/oidc", f"{V1}/openapi.json"}
 
 
 def state_tables() -> list[str]:
