@@ -2,7 +2,7 @@
 //!
 //! 1. One slot is replaced at a time until a new task has run for the monitor time. Two are if their old
 //!    tasks keep serving meanwhile, so that a crash takes nothing down.
-//! 2. After that, a third of the slots are replaced at a time. A majority therefore always serves.
+//! 2. After that, a third of the slots are replaced at a time. Of three or more, a majority serves.
 //! 3. Start-first replacements without room for both tasks take turns to stop first.
 //!
 //! After a tolerated failure, the rollout continues by Docker's rules.
