@@ -272,3 +272,73 @@ fn a_change_beyond_the_limits_is_refused_whole() -> Result<()> {
     assert_eq!(container(node, "shop_web")?["Env"], json!(["HAS=bc"]));
     Ok(())
 }
+
+/// Deploys `shop`, whose `web` has these variables, awaits a migration and has a secret from `KEY`.
+fn deploy_shop(node: &LocalNode, code: &str, environment: &Value) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let web = json!({
+        "image": "web:1",
+        "environment": environment,
+        "secrets": ["key"],
+        "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
+        "deploy": {"update_config": {"monitor": "100ms"}, "rollback_config": {"monitor": "100ms"}},
+    });
+    let file = json!({"name": "shop", "secrets": {"key": {"environment": "KEY"}}, "services": {
+        "web": web,
+        "migrate": {"image": format!("once:{code}"), "environment": ["LEVEL"]},
+    }});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    fs::write(folder.path().join(".env"), "LEVEL=info\nKEY=first\n")?;
+    in_project(node, folder.path(), "deploy --resolve-image never")?.ok()?;
+    Ok(())
+}
+
+fn refusal(node: &LocalNode, assignment: &str) -> Result<String> {
+    let output = set_in_shell(node, "shop", &[assignment])?;
+    ensure!(!output.succeeded(), "{output}");
+    Ok(output.stderr)
+}
+
+#[test]
+fn a_change_starts_from_the_files_that_were_deployed_last() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    deploy_shop(node, "1", &json!({"LEVEL": "info"}))?;
+    // The second time, nothing changes.
+    for _ in 0..2 {
+        deploy_shop(node, "1", &json!({"LEVEL": "${LEVEL}"}))?;
+        let history = list(&node.api(), "/swarmr/v1/stacks/shop/releases")?;
+        assert_eq!(history.len(), 2);
+    }
+    run(node, "stack set shop LEVEL=debug");
+    assert_eq!(container(node, "shop_web")?["Env"], json!(["LEVEL=debug"]));
+    Ok(())
+}
+
+#[test]
+fn a_change_undoes_no_rollback_and_no_rotation() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    for code in ["1", "2"] {
+        deploy_shop(node, code, &json!({"CODE": code, "LEVEL": "${LEVEL}"}))?;
+    }
+    run(node, "service rollback shop_web");
+    let error = refusal(node, "LEVEL=debug")?;
+    assert!(error.contains("rolled back since release 2"), "{error}");
+
+    run(node, "stack rollback --to 1 shop");
+    let migrations = || run(node, "service ps -q shop_migrate");
+    let before = migrations();
+    run(node, "stack set shop LEVEL=debug");
+    let environment = json!(["CODE=1", "LEVEL=debug"]);
+    assert_eq!(container(node, "shop_web")?["Env"], environment);
+    assert!(migrations().lines().all(|task| before.contains(task)));
+
+    let folder = tempfile::tempdir()?;
+    fs::write(folder.path().join("rotated"), "second")?;
+    in_project(node, folder.path(), "secret update shop_key rotated")?.ok()?;
+    let error = refusal(node, "KEY=first")?;
+    assert!(error.contains("swarmr secret update shop_key"), "{error}");
+    run(node, "stack set shop KEY=third");
+    Ok(())
+}

@@ -8,6 +8,7 @@ use swarmr_spec::namespace::qualify;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{ContainerSpec, ServiceSpec, image};
 
+use crate::application::Application;
 use crate::convert::{self, Stack, StackFile};
 use crate::file_set::{FileSet, Files};
 use crate::finding::Findings;
@@ -98,7 +99,15 @@ fn convert_files(
         kept_files.push((kind, Vec::from_iter(names)));
     }
     let selected = project.tree.take(selection::KEY);
+    let application = Application::of_release(request, deployed);
+    let written = project.tree.clone();
+    if let Some(application) = &application {
+        application.set_defaults(&mut project.tree, &sources, request, findings);
+    }
     let mut stack = convert::convert(&request.name, project, file_set, findings);
+    if let Some(application) = &application {
+        application.check(&stack, &written, findings);
+    }
     stack.qualify(&deployed.namespace, &deployed.shared_networks);
     if let Some(list) = selected {
         let names = selection::names(&list);

@@ -79,7 +79,7 @@ impl Planner<'_> {
             let effects = self.effects.len();
             let reference = match self.generations(&stored, &name, &used) {
                 Some(generations) => {
-                    let planned = self.plan_file(spec, &generations, followed.contains(&name));
+                    let planned = self.plan_file(spec, &generations, followed.contains(&name))?;
                     // The highest number stays, or other content would get its name.
                     let last = generations.all.keys().next_back().copied();
                     let highest = last.max(StackFile::generation(&planned.name, &name));
@@ -133,7 +133,7 @@ impl Planner<'_> {
         spec: S,
         generations: &Generations<'_, S>,
         is_followed: bool,
-    ) -> FileRef {
+    ) -> Result<FileRef, RequestError> {
         let current = generations.current;
         let name = current.spec.name();
         let kind = S::KIND.word();
@@ -156,7 +156,7 @@ impl Planner<'_> {
                 "{kind} {name}: your role cannot see whether its content changes"
             ));
             self.effects.push(relabel(file));
-            return reference(current);
+            return Ok(reference(current));
         }
         if S::FILE_KIND == FileKind::Secret {
             let digest = payload_digest(spec.payload());
@@ -167,11 +167,17 @@ impl Planner<'_> {
                     .any(|it| it.revoked.contains(&digest))
                 && !self.has_rolled_back_to(name, spec.payload())
             {
+                if self.changes_variables {
+                    return Err(RequestError::Conflict(format!(
+                        "a rotation has replaced this value of secret {name}; to return to it, run \
+                         \"swarmr secret update {name} FILE\""
+                    )));
+                }
                 self.preview.warnings.push(format!(
                     "secret {name} keeps its rotated value, because the stack's file has an earlier one; put the new \
                      value into the file, or return to the old one with \"swarmr secret update {name} FILE\""
                 ));
-                return reference(current);
+                return Ok(reference(current));
             }
         }
         let (last_number, last) = generations
@@ -190,7 +196,7 @@ impl Planner<'_> {
                 self.describe(PlannedAction::Update, kind, file.spec.name(), "labels");
                 self.effects.push(relabel(file));
             }
-            return reference(file);
+            return Ok(reference(file));
         }
         if !is_followed {
             for file in generations.all.values().rev().skip(KEPT_RELEASES) {
@@ -199,11 +205,8 @@ impl Planner<'_> {
                         .insert(file.id.into(), file.spec.name().to_owned());
                 }
             }
-            return self.create_file(spec.renamed(&format!(
-                "{}.{}",
-                spec.name(),
-                last_number.saturating_add(1)
-            )));
+            let next = format!("{}.{}", spec.name(), last_number.saturating_add(1));
+            return Ok(self.create_file(spec.renamed(&next)));
         }
         let id = S::id(self.api.control.fresh_id());
         self.describe(PlannedAction::Update, kind, name, "content");
@@ -213,10 +216,10 @@ impl Planner<'_> {
             id,
             Box::new(spec.renamed(name)),
         ));
-        FileRef {
+        Ok(FileRef {
             name: name.to_owned(),
             id: id.to_string(),
-        }
+        })
     }
 
     /// Returns whether all services that mount a secret have this content, because its rotation was rolled back.

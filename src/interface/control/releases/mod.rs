@@ -65,6 +65,8 @@ pub struct Deployment {
     pub logins: BTreeMap<String, RegistryAuth>,
     pub source: ReleaseSource,
     pub inputs: Option<ReleaseInputs>,
+    /// Whether it is the current release with other variables.
+    pub changes_variables: bool,
 }
 
 /// The checks of the front end's own endpoints, which a release must not get around.
@@ -109,6 +111,10 @@ pub struct Planner<'a> {
     /// The services that get their specs without running.
     skipped: BTreeSet<ServiceId>,
     runs_job: bool,
+    /// See [`Deployment::changes_variables`].
+    changes_variables: bool,
+    /// Whether the files use variables in other places than those of the current release.
+    has_new_sources: bool,
     /// See [`Deployment::disabled_services`].
     disabled: BTreeSet<String>,
     preview: ReleasePlan,
@@ -148,6 +154,8 @@ impl<'a> Planner<'a> {
             target: None,
             skipped: BTreeSet::new(),
             runs_job: false,
+            changes_variables: false,
+            has_new_sources: false,
             disabled: BTreeSet::new(),
             preview: ReleasePlan::default(),
             service_warnings: Summary::default(),
@@ -172,6 +180,7 @@ impl<'a> Planner<'a> {
         self.check_names(&specs)?;
         let inputs = self.plan_inputs(&desired.source, desired.inputs);
         self.disabled = desired.disabled_services;
+        self.changes_variables = desired.changes_variables;
         if self.options.restore.is_none() {
             // Such a job would reset the passwords in the stack's own data.
             let jobs = specs.services.iter().filter(|it| it.runs_on_copy());
@@ -205,6 +214,10 @@ impl<'a> Planner<'a> {
             self.prune_generations(self.used_files(&specs, &secrets, &configs));
         }
         self.fit_file_quotas(&specs, &secrets, &configs);
+        if self.has_new_sources && self.preview.changes.is_empty() {
+            let detail = "the files that \"swarmr stack set\" starts from";
+            self.describe(PlannedAction::Update, "stack", self.stack, detail);
+        }
         let mut planned = self.finish(ReleaseOrigin::Deploy(Arc::new(desired.source)));
         planned.commit.inputs = inputs;
         Ok(planned)

@@ -5,6 +5,7 @@
 //!   on changes, directly or through others.
 //! - A server starts if it has failed or stopped, or if it has `restart` on a dependency that changes.
 //! - A rollback or a rotation runs no job, and no server that had completed.
+//! - A change of variables runs no job that a rollback has skipped, unless it changes its image.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,9 +83,18 @@ impl Planner<'_> {
         });
         Run {
             is_job,
-            is_skipped: self.rollback_skips(spec, stored, is_job),
+            is_skipped: self.rollback_skips(spec, stored, is_job)
+                || (is_job && stored.is_some_and(|it| self.stays_skipped(spec, it))),
             follows: followed.map(|it| it.service.clone()),
         }
+    }
+
+    /// The data is still ahead of such a job, and many migration tools refuse that.
+    fn stays_skipped(&self, spec: &ServiceSpec, job: &Service) -> bool {
+        self.changes_variables
+            && job.is_skipped()
+            && spec.images().eq(job.spec.images())
+            && !self.hides_failure(job)
     }
 
     fn rollback_skips(&self, spec: &ServiceSpec, stored: Option<&Service>, is_job: bool) -> bool {
@@ -136,7 +146,9 @@ impl Planner<'_> {
             _ if service.is_skipped() && self.options.run_migrations => {
                 "it was skipped, so it runs now"
             }
-            _ if self.hides_failure(service, run) || (has_failed && service.job.is_some()) => {
+            _ if (run.is_job && self.hides_failure(service))
+                || (has_failed && service.job.is_some()) =>
+            {
                 "its last run failed, so it runs again"
             }
             _ if has_failed && can_resume(service) => "its update has failed, so it is tried again",
@@ -151,8 +163,8 @@ impl Planner<'_> {
     }
 
     /// Returns whether a rollback has skipped a job whose last run with this very spec had failed.
-    fn hides_failure(&self, service: &Service, run: &Run) -> bool {
-        if !run.is_job || !service.is_skipped() {
+    fn hides_failure(&self, service: &Service) -> bool {
+        if !service.is_skipped() {
             return false;
         }
         // Only an optional job can have failed in a release that succeeded.
@@ -210,6 +222,8 @@ impl Planner<'_> {
             self.skipped.insert(id);
             if self.options.restore.is_some() {
                 "does not run, because the restored data has its changes"
+            } else if self.changes_variables {
+                "does not run, because a rollback has skipped it"
             } else {
                 "does not run in a rollback, unless you add --run-migrations"
             }

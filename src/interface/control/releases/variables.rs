@@ -3,6 +3,7 @@
 //! - A change converts the files of the stack's current release again, and is then planned like any
 //!   deployment.
 //! - An image whose name stays is the one that runs. Nothing is built, and no tag is resolved again.
+//! - It is refused if it would undo another change to a service's containers, which may belong to that image.
 //! - The project remains the source of its values: its next deployment replaces them, and both plans say so.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,7 +110,9 @@ pub fn change_variables(
     let base = KeptRelease::with_inputs(state, stack)?;
     let mut project = base.project.clone();
     let changed = project.set(&change.values).map_err(RequestError::Invalid)?;
-    let (mut after, mut source, mut warnings) = convert(&project, &base)?;
+    check_unchanged(state, &base)?;
+    let compared = without_assigned_secrets(&base, change);
+    let (mut after, mut source, mut warnings) = convert(&project, &compared)?;
     let (before, _, known) = convert(&base.project, &base)?;
     check_unselected(&after.stack, &project, &base)?;
     source.git.clone_from(&base.project.source.git);
@@ -138,6 +141,49 @@ pub fn change_variables(
         desired: DesiredStack::of(after.stack, source),
         remarks,
     })
+}
+
+/// Refuses if a service's containers differ from the release's by more than their images.
+fn check_unchanged(state: &State, base: &KeptRelease) -> Result<(), RequestError> {
+    for released in &base.deployed.services {
+        let Some(service) = state.service_named(&released.name) else {
+            continue;
+        };
+        let containers = |spec: &ServiceSpec| {
+            let mut spec = spec.clone();
+            spec.images_mut().for_each(String::clear);
+            // A rotation changes only the IDs.
+            let containers = spec.container_specs_mut();
+            for (kind, reference) in containers.flat_map(|it| it.written_files_mut()) {
+                kind.set_id(reference, "");
+            }
+            Vec::from_iter(spec.container_specs().cloned())
+        };
+        if containers(&service.spec) != containers(released) {
+            return Err(RequestError::Conflict(format!(
+                "service {} has been updated or rolled back since release {}, and the files of that release \
+                 would undo this; deploy the project, or return to a release with \"swarmr stack rollback --to\"",
+                released.name, base.number
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Makes the secrets of the assigned variables count as changed. Their content is then compared with the
+/// cluster's, which a rotation may have replaced since the release.
+fn without_assigned_secrets(base: &KeptRelease, change: &VariableChange) -> KeptRelease {
+    let mut compared = base.clone();
+    for (name, variable) in base.project.variables() {
+        if variable.is_secret
+            && let Some(Some(value)) = change.values.get(&name)
+            && variable.values.contains(value)
+            && let Some(variables) = &mut compared.deployed.variables
+        {
+            variables.0.insert(name, format!("not {value}"));
+        }
+    }
+    compared
 }
 
 fn convert(
@@ -256,6 +302,10 @@ impl Planner<'_> {
             source: source.clone(),
             inputs: inputs.unwrap_or_default(),
         };
+        // No spec shows this, but the next change of a variable starts from the files.
+        if stored.is_some() && !new.uses_variables_like(&old) {
+            self.has_new_sources = true;
+        }
         let edited = &old.inputs.edited | &new.inputs.edited;
         if edited.is_empty() {
             return stored;

@@ -2,6 +2,7 @@
 //!
 //! `mounts` replaces the mounts of the client's paths, and `environment` separates an environment from
 //! production. A release keeps the changes as one more Compose file, so that its files describe it fully.
+//! The defaults and refusals that need no file of the client apply again whenever those files are edited.
 
 mod access;
 mod credentials;
@@ -26,9 +27,9 @@ use crate::fields::boolean;
 use crate::file_set::Files;
 use crate::finding::Findings;
 use crate::inputs::{entries, kept_inputs};
-use crate::load::{self, Request};
+use crate::load::{self, Request, Sources};
 use crate::node::{Entry, Node, Place, Value};
-use crate::{IndexedServices, Outcome, finish, release, variables, yaml};
+use crate::{Deployed, IndexedServices, Outcome, finish, release, variables, yaml};
 
 /// The name of the file that a release keeps the changes in.
 pub const GENERATED_FILE: &str = "swarmr.generated.yaml";
@@ -106,15 +107,14 @@ impl Application {
                 };
                 separation.apply(&mut project, &source.variables);
             }
-            ports::bind_databases_to_loopback(&mut project.tree, findings);
-            unsupported::refuse(&project.tree, findings);
             env_files::require_present(&mut project.tree, file_set);
-            self.declare_host_directories(&mut project.tree, &sources, request);
-            self.pin_shared_volumes(&mut project.tree, request, findings);
-            self.set_life_cycle(&mut project.tree, request);
-            readiness::enable(&mut project.tree);
-            let changes = difference(&written, &project.tree);
-            if !changes.is_empty() && !source.files.is_empty() {
+            self.set_defaults(&mut project.tree, &sources, request, findings);
+            let mut changes = difference(&written, &project.tree);
+            if changes.is_empty() {
+                // The file also records that the stack is a project.
+                changes.push_str("x-swarmr: {}\n");
+            }
+            if !source.files.is_empty() {
                 let file = ReleaseFile {
                     path: GENERATED_FILE.to_owned(),
                     content: format!("# The changes that \"swarmr deploy\" made.\n{changes}"),
@@ -128,10 +128,44 @@ impl Application {
             file_set.provide(self.local_paths.contents());
             let mut stack = convert::convert(&request.name, project, file_set, findings);
             stack.inputs = Some(inputs);
-            ports::check_protected_routes(&stack, &written, findings);
-            self.check_replaced_mounts(&stack, &written, findings);
+            self.check(&stack, &written, findings);
             (stack, source)
         })
+    }
+
+    /// Returns the rules for the files of a release, if `swarmr deploy` has made it.
+    pub(crate) fn of_release(request: &Request, deployed: &Deployed) -> Option<Self> {
+        let is_project = request.files.iter().any(|file| file == GENERATED_FILE);
+        is_project.then(|| Self {
+            local_paths: LocalPaths::new(|_, _| LocalPath::Missing),
+            deployed: IndexedServices::new(deployed.services.clone()),
+            environment: None,
+            existing_volumes: BTreeSet::new(),
+            is_import: false,
+            namespace: deployed.namespace.clone(),
+        })
+    }
+
+    /// Changes nothing in a tree that has them already.
+    pub(crate) fn set_defaults(
+        &self,
+        tree: &mut Node,
+        sources: &Sources,
+        request: &Request,
+        findings: &Findings,
+    ) {
+        ports::bind_databases_to_loopback(tree, findings);
+        unsupported::refuse(tree, findings);
+        self.declare_host_directories(tree, sources, request);
+        self.pin_shared_volumes(tree, request, findings);
+        self.set_life_cycle(tree, request);
+        readiness::enable(tree);
+    }
+
+    /// Refuses a stack that would expose data or leave it behind. It must not be in its namespace yet.
+    pub(crate) fn check(&self, stack: &Stack, written: &Node, findings: &Findings) {
+        ports::check_protected_routes(stack, written, findings);
+        self.check_replaced_mounts(stack, written, findings);
     }
 }
 

@@ -55,6 +55,8 @@ pub(super) struct RawStack {
     pub(super) registry_auth: BTreeMap<String, String>,
     pub(super) source: Option<Value>,
     inputs: Option<ReleaseInputs>,
+    #[serde(skip)]
+    changes_variables: bool,
 }
 
 /// The entry of an object that must exist.
@@ -120,7 +122,10 @@ impl Request {
         let desired: RawStack =
             desired.map_err(|error| ApiError::bad_request(format!("invalid release: {error}")))?;
         desired.check_size()?;
-        self.stack = Some(desired);
+        self.stack = Some(RawStack {
+            changes_variables: true,
+            ..desired
+        });
         self.remarks = deployment.remarks;
         Ok(())
     }
@@ -148,6 +153,7 @@ impl RawStack {
             disabled_services: self.disabled_services.clone(),
             sharing_services: self.sharing_services.clone(),
             inputs: self.inputs.clone(),
+            changes_variables: self.changes_variables,
             source: decode_all(self.source.as_slice())?
                 .pop()
                 .unwrap_or_default(),

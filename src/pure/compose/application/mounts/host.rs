@@ -50,7 +50,10 @@ impl Application {
                     section(service, "deploy").and_then(|it| section(it, "labels"))
             {
                 let label = format!("{DIRECTORY_LABEL}{}", mount.source);
-                set_text(labels, &label, &directory.to_string());
+                // In the files of a release, only the label still has the mount's settings.
+                if labels.get(&label).is_none() {
+                    set_text(labels, &label, &directory.to_string());
+                }
             }
         }
     }

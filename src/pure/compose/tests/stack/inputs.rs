@@ -66,6 +66,26 @@ fn deploy(request: &Request, files: &[(&str, &str)]) -> Option<(KeptProject, Dep
     ))
 }
 
+/// Deploys as `swarmr deploy` does.
+fn deploy_project(file: &str, shell: &[(&str, &str)]) -> (KeptProject, Deployed) {
+    let application = application(Vec::new());
+    let loaded = run_with_files(
+        &request(&["c.yml"], shell),
+        reader(&[("c.yml", file)]),
+        |request, files| application.convert(request, files),
+    );
+    let ((mut stack, source), _) = loaded.unwrap();
+    let (name, inputs) = ("s".to_owned(), stack.inputs.take().unwrap());
+    released(
+        KeptProject {
+            name,
+            source,
+            inputs,
+        },
+        stack,
+    )
+}
+
 fn shop() -> (KeptProject, Deployed) {
     let shell = [("B", "z"), ("TOKEN", "private"), ("OTHER", "private")];
     deploy(&request(&["c.yml"], &shell), &FILES).unwrap()
@@ -159,21 +179,7 @@ fn a_new_service_gets_the_kept_env_file() {
 fn a_setting_that_was_derived_from_the_old_value_refuses_the_change() {
     let file =
         "services: {db: {image: 'postgres:17', ports: ['${PORT}:5432'], environment: [LEVEL]}}";
-    let request = request(&["c.yml"], &[("PORT", "5432"), ("LEVEL", "info")]);
-    let application = application(Vec::new());
-    let loaded = run_with_files(&request, reader(&[("c.yml", file)]), |request, files| {
-        application.convert(request, files)
-    });
-    let ((mut stack, source), _) = loaded.unwrap();
-    let (name, inputs) = ("s".to_owned(), stack.inputs.take().unwrap());
-    let database = released(
-        KeptProject {
-            name,
-            source,
-            inputs,
-        },
-        stack,
-    );
+    let database = deploy_project(file, &[("PORT", "5432"), ("LEVEL", "info")]);
     let error = change(&database, "PORT", Some("5433")).unwrap_err();
     assert!(
         error.contains("services.db.ports") && error.contains("old value"),
@@ -181,6 +187,97 @@ fn a_setting_that_was_derived_from_the_old_value_refuses_the_change() {
     );
     let stack = change(&database, "LEVEL", Some("warn")).unwrap();
     assert_eq!(environment(&stack, 0), "LEVEL=warn");
+}
+
+const PROJECT: &str = "\
+services:
+  db:
+    image: db:1
+    expose: [5432]
+    volumes: ['rows:/rows', 'files:/files']
+    #db
+  admin:
+    image: admin:1
+    volumes: [{type: bind, source: /srv/shared, target: /shared, x-swarmr: {pin: false}}]
+    x-swarmr: {routes: [{host: admin.test, port: 8000, allow: [10.0.0.0/8]}]}
+    #admin
+volumes:
+  rows: {}
+  files: {name: 'files-${SET}'}
+";
+
+fn edit(
+    (project, deployed): &(KeptProject, Deployed),
+    from: &str,
+    to: &str,
+) -> Result<Stack, String> {
+    let mut project = project.clone();
+    let file = &mut project.source.files[0].content;
+    *file = file.replace(from, to);
+    let converted = project.convert(deployed);
+    Ok(converted.map_err(|it| render_findings(&it))?.0.stack)
+}
+
+#[test]
+fn the_edited_files_of_a_project_give_what_its_deployment_would() {
+    let shell = [("SET", "1")];
+    let project = deploy_project(PROJECT, &shell);
+    for (from, to) in [
+        ("#db", ""),
+        ("#db", "ports: ['5432:5432']"),
+        (
+            "#admin",
+            "\n  worker: {image: 'worker:1', volumes: ['/srv/spool:/spool']}",
+        ),
+    ] {
+        let edited = edit(&project, from, to).unwrap().services;
+        let (_, expected) = deploy_project(&PROJECT.replace(from, to), &shell);
+        assert_eq!(edited, expected.services, "{to}");
+    }
+}
+
+#[test]
+fn an_edit_of_a_project_neither_leaves_data_behind_nor_bypasses_a_route() {
+    let project = deploy_project(PROJECT, &[("SET", "1")]);
+    for (result, expected) in [
+        (
+            edit(&project, "rows: {}", "rows: {name: other}"),
+            "without its data in s_rows",
+        ),
+        (
+            change(&project, "SET", Some("2")),
+            "without its data in files-1",
+        ),
+        (
+            edit(&project, "#admin", "ports: ['8000:8000']"),
+            "bypass the protection",
+        ),
+        (
+            edit(&project, "#admin", "volumes_from: [db]"),
+            "without those volumes",
+        ),
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn only_another_use_of_a_variable_makes_files_differ() {
+    let project = |service: &str| {
+        let file = format!("services: {{web: {{image: web, {service}}}}}");
+        deploy_project(&file, &[("PW", "one")]).0
+    };
+    let literal = project("environment: {PW: one}");
+    assert!(literal.uses_variables_like(&project("environment: [PW=one], command: ['$$PW']")));
+    for service in [
+        "environment: {PW: '${PW}'}",
+        "environment: {PW: null}",
+        "environment: [PW]",
+        "env_file: [{path: .env, required: false}]",
+    ] {
+        assert!(!literal.uses_variables_like(&project(service)), "{service}");
+    }
 }
 
 proptest! {
