@@ -3,20 +3,24 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use testhosts::{LocalNode, Output};
+use testhosts::{LocalNode, Output, eventually};
 
-use super::helpers::{cluster, image, running, text};
+use super::helpers::{WAIT_LIMIT, cluster, image, running, text};
 use super::project_commands::in_project;
 
-fn deploy(node: &LocalNode, folder: &Path, mut web: Value, monitor: &str) -> Result<Output> {
+fn write(folder: &Path, mut web: Value, monitor: &str) -> Result<()> {
     web["deploy"] = json!({
         "update_config": {"monitor": monitor},
         "rollback_config": {"monitor": "100ms"},
     });
     let file = json!({"name": "shop", "services": {"web": web}, "volumes": {"rows": {}}});
-    fs::write(folder.join("compose.yaml"), file.to_string())?;
+    Ok(fs::write(folder.join("compose.yaml"), file.to_string())?)
+}
+
+fn deploy(node: &LocalNode, folder: &Path, web: Value, monitor: &str) -> Result<Output> {
+    write(folder, web, monitor)?;
     in_project(node, folder, "deploy --resolve-image never")
 }
 
@@ -70,6 +74,33 @@ fn a_server_that_stops_first_is_compared_with_its_predecessor() -> Result<()> {
     assert_eq!(failed.code, Some(8), "{failed}");
     let images = Vec::from_iter(tasks(node)?.into_iter().map(|(_, image)| image));
     assert_eq!(images, ["answers-404:1"]);
+    Ok(())
+}
+
+#[test]
+fn a_release_that_supersedes_another_is_compared_with_what_served_before_both() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let stopping_first = |image: &str| {
+        let mut web = routed(image);
+        web["volumes"] = json!(["rows:/rows"]);
+        web
+    };
+    let line = "deploy --resolve-image never";
+    deploy(node, folder.path(), stopping_first("web:1"), "100ms")?.ok()?;
+    write(folder.path(), stopping_first("answers-500:1"), "10m")?;
+    in_project(node, folder.path(), &format!("{line} --detach"))?.ok()?;
+    eventually("no task from before is left", WAIT_LIMIT, || {
+        let tasks = tasks(node)?;
+        ensure!(matches!(&tasks[..], [(_, image)] if image == "answers-500:1"));
+        Ok(())
+    })?;
+    write(folder.path(), stopping_first("answers-500:2"), "100ms")?;
+    let failed = in_project(node, folder.path(), &format!("{line} --supersede"))?;
+    assert_eq!(failed.code, Some(8), "{failed}");
+    let images = Vec::from_iter(tasks(node)?.into_iter().map(|(_, image)| image));
+    assert_eq!(images, ["web:1"]);
     Ok(())
 }
 

@@ -1,8 +1,12 @@
 //! Fails a release after which a routed server answers with 5xx where it did not before.
 //!
-//! When the release begins, an old task of each server gets one request for each route. A server without
-//! such a task has nothing to be compared with, and is not checked. The routes that worked are then
-//! requested from a new task until it answers, and `traffic` compares the requests of real clients.
+//! When the release begins, an old task of each server gets one request for each route. The routes that
+//! worked are then requested from a new task until it answers, and `traffic` compares the requests of real
+//! clients.
+//!
+//! An old task is one with the spec that a rollback would return to. A new leader, or a release that
+//! supersedes another, may find none left. All routes of a server that was running then count as having
+//! worked. One that was not running has nothing to be compared with, and is not checked.
 //!
 //! Errors are normal while an application warms up, or a backend of it is replaced. They fail the release
 //! only at two points:
@@ -20,6 +24,7 @@ use swarmr_plan::{MAX_PROBATION, ReleaseFault, RequestCounts};
 use swarmr_protocol::release::{RESPONSE_TIMEOUT, ReleaseFacts, ReleaseQuery, RouteRequest};
 use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute};
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
+use swarmr_state::objects::release_progress::ReleaseProgress;
 use swarmr_state::{Service, State, Task};
 use tokio::time::Instant;
 
@@ -49,6 +54,8 @@ struct Server {
     id: ServiceId,
     /// The start of the release.
     since: Timestamp,
+    /// The spec versions before and after the release. `None` if it does not write the service.
+    versions: Option<(u64, u64)>,
     routes: Vec<Route>,
     traffic: Traffic,
     trial: Option<Trial>,
@@ -135,8 +142,12 @@ async fn observe_old_tasks(supervisor: &Supervisor) -> Vec<Server> {
             && !active.is_rolling_back()
         {
             ids.push(service.id);
-            let since = active.progress.since;
-            observations.push(Server::observe(supervisor, &state, service, since));
+            observations.push(Server::observe(
+                supervisor,
+                &state,
+                service,
+                active.progress,
+            ));
         }
     }
     let (servers, reports) = tokio::join!(join_all(observations), poll_traffic(supervisor, &ids));
@@ -165,6 +176,7 @@ impl Server {
         Self {
             id,
             since,
+            versions: None,
             routes: Vec::new(),
             traffic: Traffic::default(),
             trial: None,
@@ -172,15 +184,26 @@ impl Server {
         }
     }
 
-    /// Returns `None` if no old task serves routes.
+    /// Returns `None` if the service did not serve routes before.
     async fn observe(
         supervisor: &Supervisor,
         state: &State,
         service: &Service,
-        since: Timestamp,
+        progress: &ReleaseProgress,
     ) -> Option<Self> {
-        let mut server = Self::new(service.id, since);
-        let task = server.oldest_task(state, Generation::Old)?;
+        let mut server = Self::new(service.id, progress.since);
+        let saved = progress.undo.services.get(service.name());
+        let previous = match saved {
+            Some(saved) => Some(&saved.as_ref()?.target),
+            None => None,
+        };
+        server.versions = previous.map(|it| (it.spec_version, service.spec_version));
+        let Some(task) = server.oldest_task(state, Generation::Old) else {
+            let is_idle = state.tasks_of(service.id).any(|task| task.is_paused());
+            server.routes = pair_routes(&previous?.spec.routes(), service.spec.routes());
+            let has_worked = progress.baseline.running.contains(&service.id) && !is_idle;
+            return (has_worked && !server.routes.is_empty()).then_some(server);
+        };
         let old_spec = service.spec_at(task.spec_version)?;
         if !old_spec.has_routes() {
             return None;
@@ -199,11 +222,13 @@ impl Server {
         Some(server)
     }
 
-    fn generation(&self, task: &Task) -> Generation {
-        if task.meta.created_at < self.since {
-            Generation::Old
-        } else {
-            Generation::New
+    /// Returns `None` for a task of a superseded release, which says nothing about either.
+    fn generation(&self, task: &Task) -> Option<Generation> {
+        match self.versions {
+            _ if task.meta.created_at >= self.since => Some(Generation::New),
+            None => Some(Generation::Old),
+            Some((old, _)) if task.spec_version == old => Some(Generation::Old),
+            Some((_, new)) => (task.spec_version == new).then_some(Generation::New),
         }
     }
 
@@ -213,7 +238,7 @@ impl Server {
         let tasks = state.tasks_of(self.id).map(|task| &**task);
         tasks
             .filter(|task| state.is_serving(task) && !task.is_paused())
-            .filter(|task| self.generation(task) == of)
+            .filter(|task| self.generation(task) == Some(of))
             .filter(|task| of == Generation::Old || task.spec_version == spec_version)
             .min_by_key(|task| task.running_since)
     }
@@ -226,7 +251,7 @@ impl Server {
             };
             let own = Vec::from_iter(counted.iter().filter_map(|counts| {
                 let task = state.task(counts.task).filter(|it| it.service == self.id)?;
-                Some((self.generation(task), counts))
+                Some((self.generation(task)?, counts))
             }));
             self.traffic.record(now, *node, &own);
         }
@@ -262,7 +287,7 @@ impl Server {
         }
         self.trial = Some(Trial {
             task: task.id,
-            generation: self.generation(task),
+            generation: new.map_or(Generation::Old, |_| Generation::New),
             failures: error.as_ref().map_or(0, |_| failures.saturating_add(1)),
             error,
             has_old_task_answered,
