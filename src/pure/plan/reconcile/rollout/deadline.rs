@@ -40,7 +40,7 @@ pub(crate) fn count_overdue(
         .collect();
     let mut reason = None;
     for (slot, ends_at, task) in waited_for {
-        let ends_at = ends_at.max(earliest);
+        let ends_at = after_old_task(reconciler, &task, ends_at, allowed).max(earliest);
         if ends_at > reconciler.now {
             reconciler.wake(ends_at);
         } else if record.overdue.insert(slot) {
@@ -114,6 +114,31 @@ fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
         .max(rollout.started_at)
         .max(rollout.resumed_at.unwrap_or(rollout.started_at));
     since + allowed
+}
+
+/// The time that the slot's old task takes to stop does not count, because its grace period allows it.
+/// Kubernetes does count it.
+fn after_old_task(
+    reconciler: &ServiceReconciler<'_>,
+    new: &Task,
+    ends_at: Timestamp,
+    allowed: Nanos,
+) -> Timestamp {
+    if reconciler.workload().is_some() || new.running_since.is_some() {
+        return ends_at;
+    }
+    reconciler
+        .tasks()
+        .filter(|old| old.slot == new.slot && old.running_since.is_some())
+        .filter(|old| !old.is_wanted() && !reconciler.is_clean(old))
+        .map(|old| {
+            if old.has_ended() {
+                old.status.applied_at + allowed
+            } else {
+                ends_at + reconciler.stop_timeout(old)
+            }
+        })
+        .fold(ends_at, Timestamp::max)
 }
 
 /// Describes what a task is waiting for.

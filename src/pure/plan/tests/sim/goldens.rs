@@ -52,6 +52,7 @@ goldens! {
     a_rollback_returns_to_the_last_healthy_revision: "last_healthy",
     a_migration_gates_every_release: "migration",
     a_successor_waits_for_the_grace_period: "grace_period",
+    the_grace_period_does_not_count_towards_the_deadline: "deadline_after_grace",
     clean_exits_have_no_backoff: "clean_exits",
     a_failing_update_pauses: "update_pauses",
     a_failing_update_rolls_itself_back: "update_rolls_back",
