@@ -342,3 +342,38 @@ fn a_change_undoes_no_rollback_and_no_rotation() -> Result<()> {
     run(node, "stack set shop KEY=third");
     Ok(())
 }
+
+#[test]
+fn a_deployment_that_catches_up_with_a_service_is_what_a_change_starts_from() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    deploy_shop(node, "1", &json!({"LOGIN": "old"}))?;
+    run(node, "service update --env-add LOGIN=new shop_web");
+    let error = refusal(node, "KEY=second")?;
+    assert!(error.contains("deploy the project"), "{error}");
+    deploy_shop(node, "1", &json!({"LOGIN": "new"}))?;
+    run(node, "stack set shop KEY=second");
+    assert_eq!(container(node, "shop_web")?["Env"], json!(["LOGIN=new"]));
+    Ok(())
+}
+
+#[test]
+fn a_new_variable_that_the_compose_file_overrides_is_refused() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let web = json!({
+        "image": "web:1",
+        "env_file": ".env",
+        "environment": {"MODE": "fixed"},
+        "deploy": {"update_config": {"monitor": "100ms"}},
+    });
+    let file = json!({"name": "shop", "services": {"web": web}});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    fs::write(folder.path().join(".env"), "LEVEL=info\n")?;
+    in_project(node, folder.path(), "deploy --resolve-image never")?.ok()?;
+    let error = refusal(node, "MODE=other")?;
+    assert!(error.contains("give MODE a fixed value"), "{error}");
+    run(node, "stack set shop ADDED=1");
+    Ok(())
+}

@@ -113,7 +113,7 @@ pub struct Planner<'a> {
     runs_job: bool,
     /// See [`Deployment::changes_variables`].
     changes_variables: bool,
-    /// Whether the files use variables in other places than those of the current release.
+    /// Whether the current release is out of date, even if no spec changes.
     has_new_sources: bool,
     /// See [`Deployment::disabled_services`].
     disabled: BTreeSet<String>,

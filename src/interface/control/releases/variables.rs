@@ -2,8 +2,8 @@
 //!
 //! - A change converts the files of the stack's current release again, and is then planned like any
 //!   deployment.
-//! - An image whose name stays is the one that runs. Nothing is built, and no tag is resolved again.
-//! - It is refused if it would undo another change to a service's containers, which may belong to that image.
+//! - An image whose name stays is that of the release. Nothing is built, and no tag is resolved again.
+//! - It is refused if it would undo a later change to a service's containers.
 //! - The project remains the source of its values: its next deployment replaces them, and both plans say so.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,6 +91,23 @@ impl KeptRelease {
     pub const fn has_inputs(&self) -> bool {
         self.deployed.variables.is_some()
     }
+
+    /// Returns a service whose containers are no longer those of the release.
+    fn changed_service(&self, state: &State) -> Option<&str> {
+        let containers = |spec: &ServiceSpec| {
+            let mut containers = Vec::from_iter(spec.container_specs().cloned());
+            // A rotation changes only the IDs.
+            for (kind, reference) in containers.iter_mut().flat_map(|it| it.written_files_mut()) {
+                kind.set_id(reference, "");
+            }
+            containers
+        };
+        let changed = self.deployed.services.iter().find(|released| {
+            let service = state.service_named(&released.name);
+            service.is_some_and(|it| containers(&it.spec) != containers(released))
+        });
+        changed.map(|spec| spec.name.as_str())
+    }
 }
 
 /// The result of [`change_variables`].
@@ -110,18 +127,25 @@ pub fn change_variables(
     let base = KeptRelease::with_inputs(state, stack)?;
     let mut project = base.project.clone();
     let changed = project.set(&change.values).map_err(RequestError::Invalid)?;
-    check_unchanged(state, &base)?;
+    if let Some(name) = base.changed_service(state) {
+        return Err(RequestError::Conflict(format!(
+            "service {name} has been updated or rolled back since release {}, and the files of that release \
+             would undo this; deploy the project, or return to a release with \"swarmr stack rollback --to\"",
+            base.number
+        )));
+    }
     let compared = without_assigned_secrets(&base, change);
     let (mut after, mut source, mut warnings) = convert(&project, &compared)?;
     let (before, _, known) = convert(&base.project, &base)?;
     check_unselected(&after.stack, &project, &base)?;
+    check_added(&after.stack, change, &base)?;
     source.git.clone_from(&base.project.source.git);
     warnings.retain(|it| !known.contains(it));
     let mut remarks = ReleasePlan {
         warnings: summarize(&warnings),
         ..ReleasePlan::default()
     };
-    let mut pins = running_images(state, &before.stack, &base);
+    let mut pins = released_images(&before.stack, &base);
     for (name, pin) in &change.images {
         pins.entry((String::new(), name.clone()))
             .or_insert_with(|| pin.clone());
@@ -143,27 +167,23 @@ pub fn change_variables(
     })
 }
 
-/// Refuses if a service's containers differ from the release's by more than their images.
-fn check_unchanged(state: &State, base: &KeptRelease) -> Result<(), RequestError> {
-    for released in &base.deployed.services {
-        let Some(service) = state.service_named(&released.name) else {
-            continue;
-        };
-        let containers = |spec: &ServiceSpec| {
-            let mut spec = spec.clone();
-            spec.images_mut().for_each(String::clear);
-            // A rotation changes only the IDs.
-            let containers = spec.container_specs_mut();
-            for (kind, reference) in containers.flat_map(|it| it.written_files_mut()) {
-                kind.set_id(reference, "");
-            }
-            Vec::from_iter(spec.container_specs().cloned())
-        };
-        if containers(&service.spec) != containers(released) {
-            return Err(RequestError::Conflict(format!(
-                "service {} has been updated or rolled back since release {}, and the files of that release \
-                 would undo this; deploy the project, or return to a release with \"swarmr stack rollback --to\"",
-                released.name, base.number
+/// A variable that only this change has put into `.env` is pointless if the Compose files override it.
+fn check_added(
+    stack: &Stack,
+    change: &VariableChange,
+    base: &KeptRelease,
+) -> Result<(), RequestError> {
+    let (names, values) = (base.project.names(), base.project.variables());
+    let containers = stack.services.iter().flat_map(ServiceSpec::container_specs);
+    let assigned = BTreeSet::from_iter(containers.flat_map(|it| &it.env));
+    for (name, value) in &change.values {
+        if let Some(value) = value
+            && !names.contains(name)
+            && !values.contains_key(name)
+            && !assigned.contains(&format!("{name}={value}"))
+        {
+            return Err(RequestError::Invalid(format!(
+                "the Compose files give {name} a fixed value; write \"${{{name}}}\" there, and deploy that"
             )));
         }
     }
@@ -229,8 +249,8 @@ fn check_unselected(
 /// Images by their service and their name in the files. An entry without a service is for any.
 type Pins = BTreeMap<(String, String), ImagePin>;
 
-/// Returns what runs for each image of `written`.
-fn running_images(state: &State, written: &Stack, base: &KeptRelease) -> Pins {
+/// Returns what the release has for each image of `written`.
+fn released_images(written: &Stack, base: &KeptRelease) -> Pins {
     let mut pins = Pins::new();
     for spec in &written.services {
         let released = base
@@ -238,16 +258,14 @@ fn running_images(state: &State, written: &Stack, base: &KeptRelease) -> Pins {
             .services
             .iter()
             .find(|it| it.name == spec.name);
-        let live = state.service_named(&spec.name).map(|it| &*it.spec);
-        let mut candidates = live.into_iter().chain(released);
-        let Some(running) = candidates.find(|it| it.images().count() == spec.images().count())
+        let Some(released) = released.filter(|it| it.images().count() == spec.images().count())
         else {
             continue;
         };
-        for (name, reference) in spec.images().zip(running.images()) {
+        for (name, reference) in spec.images().zip(released.images()) {
             let pin = ImagePin {
                 reference: reference.to_owned(),
-                platforms: running.task_template.placement().platforms,
+                platforms: released.task_template.placement().platforms,
             };
             pins.entry((spec.name.clone(), name.to_owned()))
                 .or_insert(pin);
@@ -293,19 +311,20 @@ impl Planner<'_> {
         let inputs = inputs.filter(|_| state.supports(Feature::ReleaseInputs));
         let stored = inputs.as_ref().map(ReleaseInputs::to_payload);
         // A viewer's state has no inputs, so a viewer's plan compares none.
-        let Ok(KeptRelease { project: old, .. }) = KeptRelease::with_inputs(state, self.stack)
-        else {
+        let Ok(current) = KeptRelease::with_inputs(state, self.stack) else {
             return stored;
         };
+        let old = &current.project;
         let new = KeptProject {
             name: self.stack.to_owned(),
             source: source.clone(),
             inputs: inputs.unwrap_or_default(),
         };
-        // No spec shows this, but the next change of a variable starts from the files.
-        if stored.is_some() && !new.uses_variables_like(&old) {
-            self.has_new_sources = true;
-        }
+        // Even if no spec changes, the next change of a variable must start from these files.
+        self.has_new_sources = stored.is_some()
+            && !new.source.files.is_empty()
+            && !new.has_selection()
+            && (!new.says_the_same_as(old) || current.changed_service(state).is_some());
         let edited = &old.inputs.edited | &new.inputs.edited;
         if edited.is_empty() {
             return stored;

@@ -12,7 +12,7 @@ use crate::file_set::{Content, FileSet, Files};
 use crate::finding::{Finding, Findings};
 use crate::forms::Folder;
 use crate::load::{self, Request};
-use crate::node::{Node, Value, is_foreign_extension, path};
+use crate::node::{Node, is_foreign_extension, path};
 use crate::redeploy::{Deployed, Redeployment, convert_again};
 use crate::release::{REDACTED_VARIABLE, add_variables, references, release_source};
 use crate::variables::{Variables, name_of};
@@ -101,21 +101,19 @@ impl KeptProject {
         names
     }
 
-    /// Returns whether [`Self::set`] would reach the same settings in both projects.
-    pub fn uses_variables_like(&self, other: &Self) -> bool {
-        self.variable_uses() == other.variable_uses()
+    /// Returns whether both have the same settings and values. Comments, layout and the directory do not count.
+    pub fn says_the_same_as(&self, other: &Self) -> bool {
+        let settings = |project: &Self| {
+            let written = project.documents().filter(|it| it.0.path != GENERATED_FILE);
+            Vec::from_iter(written.map(|(_, document)| yaml::write(&document)))
+        };
+        settings(self) == settings(other) && self.variables() == other.variables()
     }
 
-    fn variable_uses(&self) -> BTreeSet<(String, String)> {
-        let mut uses = BTreeSet::new();
-        for (file, document) in self.documents() {
-            if file.path == selection::FILE {
-                uses.insert((selection::KEY.to_owned(), file.content.clone()));
-            } else if file.path != GENERATED_FILE {
-                add_uses("", &document, &mut uses);
-            }
-        }
-        uses
+    /// Returns whether `swarmr deploy SERVICE` has left services out.
+    pub fn has_selection(&self) -> bool {
+        let mut files = self.source.files.iter();
+        files.any(|file| file.path == selection::FILE)
     }
 
     /// Sets or unsets variables, for interpolation and in every env file that assigns them. One that no
@@ -305,28 +303,6 @@ impl KeptProject {
             }
         }
         names
-    }
-}
-
-/// Adds each key that interpolates a variable, takes one by its name alone, or names env files.
-fn add_uses(at: &str, node: &Node, uses: &mut BTreeSet<(String, String)>) {
-    let (parent, key) = at.rsplit_once('.').unwrap_or_default();
-    let mut add = |text: &str| uses.insert((at.to_owned(), text.to_owned()));
-    match &node.value {
-        _ if matches!(key, "env_file" | "label_file") => _ = add(&yaml::write(node)),
-        Value::Null if parent.ends_with(".environment") => _ = add(""),
-        Value::Null => {}
-        Value::Text { text, .. } => {
-            if references(text).next().is_some() || (key == "environment" && !text.contains('=')) {
-                add(text);
-            }
-        }
-        Value::List(items) => items.iter().for_each(|item| add_uses(at, item, uses)),
-        Value::Map(children) => {
-            for child in children.iter().filter(|it| !is_foreign_extension(&it.key)) {
-                add_uses(&path(at, &child.key), &child.node, uses);
-            }
-        }
     }
 }
 

@@ -263,21 +263,15 @@ fn an_edit_of_a_project_neither_leaves_data_behind_nor_bypasses_a_route() {
 }
 
 #[test]
-fn only_another_use_of_a_variable_makes_files_differ() {
-    let project = |service: &str| {
-        let file = format!("services: {{web: {{image: web, {service}}}}}");
-        deploy_project(&file, &[("PW", "one")]).0
+fn projects_differ_by_their_settings_and_values_but_not_by_their_comments() {
+    let project = |service: &str, value: &str| {
+        let file = format!("services:\n  web:\n    image: web\n    {service}\n");
+        deploy_project(&file, &[("PW", value)]).0
     };
-    let literal = project("environment: {PW: one}");
-    assert!(literal.uses_variables_like(&project("environment: [PW=one], command: ['$$PW']")));
-    for service in [
-        "environment: {PW: '${PW}'}",
-        "environment: {PW: null}",
-        "environment: [PW]",
-        "env_file: [{path: .env, required: false}]",
-    ] {
-        assert!(!literal.uses_variables_like(&project(service)), "{service}");
-    }
+    let variable = project("environment: [PW]", "one");
+    assert!(variable.says_the_same_as(&project("environment:\n      - PW # Login", "one")));
+    assert!(!variable.says_the_same_as(&project("environment: [PW]", "two")));
+    assert!(!variable.says_the_same_as(&project("environment: [PW=one]", "one")));
 }
 
 proptest! {
