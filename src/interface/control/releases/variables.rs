@@ -214,9 +214,9 @@ fn convert(
         let errors = findings.iter().filter(|it| it.is_error);
         let errors = Vec::from_iter(errors.map(ToString::to_string));
         RequestError::Invalid(format!(
-            "cannot deploy the files of release {} again:\n  {}",
+            "cannot deploy the files of release {} again: {}",
             base.number,
-            errors.join("\n  ")
+            errors.join("; ")
         ))
     })
 }
