@@ -87,6 +87,9 @@ fn form_and_extend(hosts: &Hosts) -> Result<()> {
         plan.contains(&format!("--advertise-addr {address} ")),
         "{plan}"
     );
+    let options = "--metrics 127.0.0.1:9323 --encrypt-in-user-space --node-generic-resource ssd=1";
+    let plan = client.sh(&format!("{init} {options} --dry-run"))?.ok()?;
+    ensure!(plan.contains("--metrics"), "{plan}");
     let refused = client.sh(&format!("{init} ssh://h3:23"))?;
     ensure_fails(&refused, 6, "No host was changed.")?;
     ensure_untouched(&hosts[1])?;

@@ -141,6 +141,14 @@ impl MachineFlags {
         }
     }
 
+    /// Returns the options that `swarmr check` takes.
+    pub(crate) fn for_check(&self) -> Self {
+        Self {
+            alongside_swarm: self.alongside_swarm,
+            ..Self::with_paths(self.paths.clone())
+        }
+    }
+
     /// The engine's socket; `None` for the fake runtime.
     pub(crate) fn engine_socket(&self) -> Option<&Path> {
         match &self.paths.engine {

@@ -61,10 +61,13 @@ impl NodeOptions {
         creation: Option<&SwarmInit>,
     ) -> Self {
         let addresses = request.addresses;
-        let daemon = launch::options_for_another_host(global, request.machine);
-        let mut check = Vec::from_iter(daemon.iter().map(|word| quote(word)));
-        check.push(format!("--listen-addr {}", quote(&addresses.listen_addr)));
-        let mut join = check.clone();
+        let [mut check, mut join] =
+            [&request.machine.for_check(), request.machine].map(|machine| {
+                let daemon = launch::options_for_another_host(global, machine);
+                let mut words = Vec::from_iter(daemon.iter().map(|word| quote(word)));
+                words.push(format!("--listen-addr {}", quote(&addresses.listen_addr)));
+                words
+            });
         join.push(format!("--availability {}", addresses.availability));
         if !addresses.data_path_addr.is_empty() {
             let address = quote(&addresses.data_path_addr);
