@@ -12,7 +12,7 @@ use crate::file_set::{Content, FileSet, Files};
 use crate::finding::{Finding, Findings};
 use crate::forms::Folder;
 use crate::load::{self, Request};
-use crate::node::{Node, is_foreign_extension, path};
+use crate::node::{Node, Value, is_foreign_extension, path};
 use crate::redeploy::{Deployed, Redeployment, convert_again};
 use crate::release::{REDACTED_VARIABLE, add_variables, references, release_source};
 use crate::variables::{Variables, name_of};
@@ -336,8 +336,8 @@ fn replaced(text: &str, name: &str, line: &str) -> String {
         .collect()
 }
 
-/// Reports where a changed variable would have no effect: in a build, which is not repeated, and in a key
-/// that `swarmr deploy` has replaced with a value that was computed from the old one.
+/// Reports where an edit or a changed variable would have no effect: in a build, which is not repeated, and
+/// in a key that `swarmr deploy` has replaced with a value that was computed from the old one.
 fn check_effect(
     request: &Request,
     file_set: &FileSet<'_>,
@@ -347,56 +347,51 @@ fn check_effect(
     let Some(variables) = &deployed.variables else {
         return;
     };
-    let mut old_files = deployed.files.clone();
-    let mut is_generated_edited = false;
-    // The edited Compose files on both sides, so that only the variables differ.
-    for file in &request.files {
-        if let Some(content) = file_set.known(file) {
-            let old = old_files.insert(file.clone(), content.clone());
-            is_generated_edited |= file == GENERATED_FILE && old.as_ref() != Some(content);
-        }
-    }
     let ignored = Findings::default();
     let mut written = request.clone();
     written.files.retain(|file| file != GENERATED_FILE);
     let after = load::load(&written, file_set, &ignored).tree;
     written.environment = variables.clone();
-    let before = load::load(&written, &FileSet::new(&old_files), &ignored).tree;
+    let before = load::load(&written, &FileSet::new(&deployed.files), &ignored).tree;
     let deploying = load::load(request, file_set, &ignored).tree;
     // Whoever edits the generated file decides what it should say.
-    let deploying = if is_generated_edited {
-        &after
-    } else {
+    let deploying = if file_set.known(GENERATED_FILE) == deployed.files.get(GENERATED_FILE) {
         &deploying
+    } else {
+        &after
     };
-    compare("", &before, &after, Some(deploying), findings);
+    compare("", [&before, &after, deploying].map(Some), findings);
 }
 
-fn compare(at: &str, before: &Node, after: &Node, deploying: Option<&Node>, findings: &Findings) {
-    let written = yaml::write(after);
-    if written == yaml::write(before) {
+/// `nodes` has a key's values: as it was written, as it is written now, and as it would be deployed.
+fn compare(at: &str, nodes: [Option<&Node>; 3], findings: &Findings) {
+    let nodes = nodes.map(|node| node.filter(|it| it.value != Value::Null));
+    let [before, after, deploying] = nodes.map(|node| node.map(yaml::write));
+    let written = || nodes[..2].iter().flatten();
+    let Some(node) = written().next_back().filter(|_| before != after) else {
         return;
-    }
+    };
     let in_service = at
         .strip_prefix("services.")
         .and_then(|rest| rest.split_once('.'));
     if in_service.is_some_and(|(_, key)| key == "build") {
-        let message =
-            "a changed variable is used here, but the built image stays as it is deployed";
-        findings.warn(&after.place, at, message);
-    } else if let Some(children) = after.as_map() {
-        for child in children {
-            if let Some(old) = before.get(&child.key)
-                && !is_foreign_extension(&child.key)
-            {
-                let deploying = deploying.and_then(|node| node.get(&child.key));
-                compare(&path(at, &child.key), old, &child.node, deploying, findings);
+        let message = "this has changed, but the built image stays as it is deployed";
+        findings.warn(&node.place, at, message);
+    } else if written().all(|it| it.as_map().is_some()) {
+        let children = written().filter_map(|it| it.as_map()).flatten();
+        let by_key = nodes.map(|node| node.map(Node::by_key).unwrap_or_default());
+        for key in BTreeSet::from_iter(children.map(|it| it.key.as_str())) {
+            if !is_foreign_extension(key) {
+                let children = by_key.each_ref().map(|it| it.get(key).copied());
+                compare(&path(at, key), children, findings);
             }
         }
-    } else if deploying.is_none_or(|node| yaml::write(node) != written) {
-        let message = "a changed variable is used here, but \"swarmr deploy\" has derived this setting from its \
-                       old value; change the variable in the project, and deploy that";
-        findings.error(&after.place, at, message);
+    } else if deploying != after {
+        let message = format!(
+            "this has changed, but \"swarmr deploy\" has derived the setting from its old value; make the \
+             change in the project and deploy that, or make it in {GENERATED_FILE} too"
+        );
+        findings.error(&node.place, at, message);
     }
 }
 

@@ -253,6 +253,10 @@ fn an_edit_of_a_project_neither_leaves_data_behind_nor_bypasses_a_route() {
             "bypass the protection",
         ),
         (
+            edit(&project, "#admin", "restart: \"no\""),
+            "make it in swarmr.generated.yaml too",
+        ),
+        (
             edit(&project, "#admin", "volumes_from: [db]"),
             "without those volumes",
         ),
