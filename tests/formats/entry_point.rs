@@ -36,6 +36,7 @@ fn entry_point_format_is_compatible_with_releases() {
     let entry_point = AssignedEntryPoint {
         are_all_cut_off: false,
         are_enough_ready: false,
+        missing_host_services: 0,
         ready_port: Some(8099),
         floating_ips: vec![AssignedFloatingIp {
             address: ADDRESS.into(),
@@ -81,5 +82,10 @@ fn entry_point_format_is_compatible_with_releases() {
         ..Condition::default()
     };
     check_sample(&mut group, "readiness", &readiness);
+    let missing = AssignedEntryPoint {
+        missing_host_services: 2,
+        ..AssignedEntryPoint::default()
+    };
+    check_sample(&mut group, "missing-host-services", &missing);
     group.finish();
 }

@@ -1,11 +1,13 @@
 //! The readiness port and the floating IP addresses in an assignment.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::NodeId;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::service::{Mode, PublishMode};
 
 use crate::State;
 use crate::objects::floating_ip::EligibleNode;
@@ -25,6 +27,10 @@ pub struct AssignedEntryPoint {
     /// Whether a third of the responding nodes are fully ready, so that they can take all requests.
     #[serde(skip_serializing_if = "is_default")]
     pub are_enough_ready: bool,
+    /// The number of global services that should serve a host-mode port on this node, and do so only
+    /// on others.
+    #[serde(skip_serializing_if = "is_default")]
+    pub missing_host_services: u8,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +69,7 @@ impl AssignedFloatingIp {
 
 impl AssignedEntryPoint {
     /// Returns the part of the cluster's settings that one node gets.
-    pub(super) fn for_node(&self, node: NodeId) -> Self {
+    pub(super) fn for_node(&self, node: NodeId, missing_host_services: u8) -> Self {
         let own = self.floating_ips.iter().map(|it| AssignedFloatingIp {
             candidates: if it.has_candidate(node) {
                 it.candidates.clone()
@@ -77,6 +83,7 @@ impl AssignedEntryPoint {
             ready_port: self.ready_port,
             are_all_cut_off: self.are_all_cut_off,
             are_enough_ready: self.are_enough_ready,
+            missing_host_services,
             floating_ips: own.collect(),
             command: self.command.as_ref().filter(|_| is_candidate).cloned(),
         }
@@ -84,6 +91,36 @@ impl AssignedEntryPoint {
 }
 
 impl State {
+    /// Computes [`AssignedEntryPoint::missing_host_services`] for the nodes that lack any.
+    pub(super) fn missing_host_services(&self) -> BTreeMap<NodeId, u8> {
+        let mut missing: BTreeMap<NodeId, u8> = BTreeMap::new();
+        let settings = self.cluster().map(|it| it.spec.entry_point());
+        if settings.is_none_or(|it| it.ready_port.is_none() && it.floating_ips.is_empty()) {
+            return missing;
+        }
+        for service in self.services() {
+            let spec = &service.spec;
+            let mut ports = spec.ports().iter();
+            if !matches!(spec.mode, Mode::Global(_))
+                || !ports.any(|it| it.publish_mode == PublishMode::Host && it.published_port != 0)
+            {
+                continue;
+            }
+            let tasks = self.tasks_of(service.id).filter(|it| self.is_serving(it));
+            let serving = BTreeSet::from_iter(tasks.filter_map(|it| it.node));
+            if serving.is_empty() {
+                continue;
+            }
+            for node in self.nodes().filter(|it| !serving.contains(&it.id)) {
+                if node.unmet_constraint(spec).is_none() && node.runs_platform_of(spec) {
+                    let count = missing.entry(node.id).or_default();
+                    *count = count.saturating_add(1);
+                }
+            }
+        }
+        missing
+    }
+
     /// Computes the settings of all nodes together.
     pub(super) fn assigned_entry_point(&self) -> AssignedEntryPoint {
         let Some(cluster) = self.cluster() else {
@@ -115,6 +152,7 @@ impl State {
             ready_port: settings.ready_port,
             are_all_cut_off,
             are_enough_ready: fully_ready > 0 && 3 * fully_ready >= conditions.len(),
+            missing_host_services: 0,
             floating_ips: floating_ips.collect(),
             command: settings.command.clone().map(|path| AssignedCommand {
                 path,

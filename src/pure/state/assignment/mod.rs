@@ -217,7 +217,15 @@ struct ClusterSettings {
     kubernetes_api: Vec<SocketAddr>,
     snapshots: BTreeMap<NodeId, Vec<AssignedSnapshot>>,
     entry_point: AssignedEntryPoint,
+    missing_host_services: BTreeMap<NodeId, u8>,
     maintenance: BTreeSet<ServiceId>,
+}
+
+impl ClusterSettings {
+    fn entry_point_of(&self, node: NodeId) -> AssignedEntryPoint {
+        let missing = self.missing_host_services.get(&node).copied();
+        self.entry_point.for_node(node, missing.unwrap_or(0))
+    }
 }
 
 impl Assignment {
@@ -285,7 +293,7 @@ impl State {
                 .collect(),
             published: self.published_ports(),
             routing: AssignedRouting {
-                entry_point: shared.entry_point.for_node(node),
+                entry_point: shared.entry_point_of(node),
                 maintenance: shared.maintenance.clone(),
                 ..self.assigned_routing(this)
             },
@@ -327,6 +335,7 @@ impl State {
             kubernetes_api: listeners.map(|it| it.1).collect(),
             snapshots: self.assigned_snapshots(),
             entry_point: self.assigned_entry_point(),
+            missing_host_services: self.missing_host_services(),
             maintenance: self.services_in_maintenance(),
         }
     }
@@ -366,7 +375,7 @@ impl State {
             default_log_driver: cluster.spec.default_log_driver(),
             routing: AssignedRouting {
                 settings: self.routing_settings(this),
-                entry_point: shared.entry_point.for_node(node),
+                entry_point: shared.entry_point_of(node),
                 maintenance: shared.maintenance.clone(),
                 ..AssignedRouting::default()
             },

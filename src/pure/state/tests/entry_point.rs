@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmr_spec::entry_point::CANDIDATE_LABEL;
-use swarmr_spec::service::Protocol;
+use swarmr_spec::service::{GlobalMode, Mode, Placement, Protocol};
 
 use super::*;
 use crate::assignment::{AssignedEntryPoint, AssignmentCache, Stamp};
-use crate::command::NodeObservation;
+use crate::command::{Change, NodeObservation};
 use crate::objects::host_network::{HostAddress, HostRoute, Prefix};
+use crate::objects::task::TaskState;
 
 const FLOATING: &str = "192.0.2.100";
 
@@ -123,6 +124,35 @@ fn ready_port_is_reserved_and_assigned() {
     assert_eq!(assigned(&log, 1).ready_port, Some(8099));
     set(&mut log, Value::Null).unwrap();
     assert_eq!(assigned(&log, 1), AssignedEntryPoint::default());
+}
+
+#[test]
+fn a_host_mode_port_is_missing_on_the_nodes_that_should_serve_it() {
+    let mut log = cluster(3);
+    set(&mut log, json!({"ReadyPort": 8099})).unwrap();
+    let mut spec = publishing(named("edge"), 8080, PublishMode::Host);
+    spec.mode = Mode::Global(GlobalMode {});
+    spec.task_template.placement = Some(Placement {
+        constraints: vec![format!("node.id!={}", node(3))],
+        ..Placement::default()
+    });
+    log.create(1, spec);
+    let missing = |log: &Log| [1, 2, 3].map(|id| assigned(log, id).missing_host_services);
+    // No node is a better target yet.
+    assert_eq!(missing(&log), [0, 0, 0]);
+    let new = NewTask {
+        slot: Slot::Node(node(1)),
+        ..new_task(&log.state, 1, 1, 0)
+    };
+    let assign = Change::Assign {
+        task: task(1),
+        node: node(1),
+    };
+    assert_eq!(log.plan(vec![Change::CreateTask(new), assign]), 2);
+    log.report(task(1), TaskState::Running);
+    assert_eq!(missing(&log), [0, 1, 0]);
+    set(&mut log, Value::Null).unwrap();
+    assert_eq!(missing(&log), [0, 0, 0]);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! Pure.
 //!
 //! A service that has serving tasks, and none within reach, adds two points, and so does a firewall
-//! that keeps clients out. Being out of touch with the cluster adds one.
+//! that keeps clients out. A host-mode port is within reach only on its own node.
+//! Being out of touch with the cluster adds one.
 //! What the leader knows to be down adds nothing, because all nodes lack it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,8 @@ pub(super) struct Dependencies {
     /// The number of nodes in the cluster.
     pub(super) members: usize,
     groups: Vec<BackendGroup>,
+    /// The number of services whose host-mode ports lack their task on this node.
+    missing_host_services: u8,
     /// Whether the leader has withdrawn a task of a route or published port with its silent node,
     /// and has not replaced it.
     has_withdrawn_backend: bool,
@@ -112,6 +115,7 @@ impl Dependencies {
             managers: assignment.managers.iter().map(|it| it.node).collect(),
             members: assignment.members.0.len(),
             groups: groups.collect(),
+            missing_host_services: assignment.routing.entry_point.missing_host_services,
             has_withdrawn_backend,
             silent: exclusions.silent.keys().copied().collect(),
             broken,
@@ -177,6 +181,7 @@ impl Dependencies {
             Readiness::WORST_SCORE
         } else {
             let count = u8::try_from(lacking.len()).unwrap_or(u8::MAX);
+            let count = count.saturating_add(self.missing_host_services);
             2 * count.min(LACKING_MAX) + u8::from(is_outdated || has_lost_most)
         };
         Score {
@@ -216,6 +221,7 @@ mod tests {
             managers: vec![NodeId::from_bits(2)],
             members,
             groups: sites.chain(databases).collect(),
+            missing_host_services: 0,
             has_withdrawn_backend: false,
             silent: nodes(silent),
             broken: BTreeSet::new(),
@@ -287,6 +293,14 @@ mod tests {
         assert!(view.probes(&absent).keys().eq(probes.keys()));
         assert_eq!(view.score(&absent, &probes, false), Score::default());
         assert_eq!(view.score(&absent, &probes, true).points, 1);
+    }
+
+    #[test]
+    fn a_host_mode_port_without_its_task_adds_two_points() {
+        let mut assignment = routed(&[]);
+        assignment.routing.entry_point.missing_host_services = 1;
+        let view = Dependencies::of(&assignment, &Exclusions::default(), BTreeSet::new());
+        assert_eq!(score(&view, &[]).points, 2);
     }
 
     #[test]
