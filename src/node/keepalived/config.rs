@@ -76,7 +76,7 @@ vrrp_script daemon {{
 }}
 track_file penalty {{
     file \"{penalty_file}\"
-    weight -5
+    weight -1
 }}
 "
     );

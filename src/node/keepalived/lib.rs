@@ -38,7 +38,10 @@ pub const RELOAD_AFTER: Duration = Duration::from_secs(3);
 const CONFIG: &str = "keepalived.conf";
 /// A copy of the configuration that the running process has been told to read.
 const LOADED: &str = "loaded.conf";
-const PENALTY: &str = "penalty";
+/// A process of 0.3.0 tracks `penalty`, and multiplies it by five, until it is reloaded.
+const PENALTY: &str = "priority-penalty";
+/// The scale has room for this many scores. Higher ones count as equal.
+const POINTS_MAX: u8 = 5;
 /// The daemon holds a lock on this file.
 const PRESENCE: &str = "daemon.lock";
 /// A line of `ADDRESS DEVICE` for each address that keepalived may have added.
@@ -73,7 +76,8 @@ pub enum KeepalivedError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
     Ready,
-    Degraded,
+    /// With its fault score, from 1.
+    Degraded(u8),
     NotReady,
     ShuttingDown,
 }
@@ -91,15 +95,16 @@ pub struct Claim {
 }
 
 impl Claim {
+    /// Candidates of 0.3.0 share the scale. They have 40 for every degraded node, and only the wide steps.
     fn penalty(self) -> i32 {
-        let of_priority = match self.priority {
-            Priority::Ready => 0,
-            Priority::Degraded => 8,
-            Priority::NotReady => 16,
-            Priority::ShuttingDown => 24,
+        let (of_priority, step) = match self.priority {
+            Priority::Ready => (0, 5),
+            Priority::Degraded(points) => (28 + 8 * i32::from(points.min(POINTS_MAX)), 1),
+            Priority::NotReady => (80, 5),
+            Priority::ShuttingDown => (120, 5),
         };
         let obstacles = i32::from(self.missing_default_routes) + i32::from(self.blocks_routes);
-        of_priority + 2 * obstacles - i32::from(self.takes_over)
+        of_priority + step * (2 * obstacles - i32::from(self.takes_over))
     }
 }
 
@@ -405,7 +410,10 @@ mod tests {
     #[test]
     fn a_route_or_firewall_counts_less_than_readiness_and_more_than_a_takeover() {
         let mut penalties = Vec::new();
-        for priority in [Priority::Ready, Priority::Degraded, Priority::NotReady] {
+        let mut priorities = vec![Priority::Ready];
+        priorities.extend((1..=POINTS_MAX).map(Priority::Degraded));
+        priorities.extend([Priority::NotReady, Priority::ShuttingDown]);
+        for priority in priorities {
             for (missing_default_routes, blocks_routes) in
                 [(0, false), (0, true), (2, false), (2, true)]
             {

@@ -149,7 +149,7 @@ impl FloatingIps {
             self.supervise(&instances).await;
         }
         let held = held(assigned);
-        let is_ready = matches!(priority, Priority::Ready | Priority::Degraded);
+        let is_ready = matches!(priority, Priority::Ready | Priority::Degraded(_));
         self.run_commands(node, assigned, &held, is_ready);
         let unclaimed = held.iter().find(|it| !self.commands.contains_key(it));
         let unclaimed = unclaimed.filter(|_| assigned.command.is_some() && !is_ready);
@@ -283,14 +283,13 @@ impl FloatingIps {
     }
 }
 
-/// Candidates of 0.3.0 share the scale, which leaves room for three classes of scores.
 const fn priority(verdict: Verdict) -> Priority {
     match (verdict.phase, verdict.score.points) {
         (Phase::ShuttingDown, _) => Priority::ShuttingDown,
         (Phase::Starting | Phase::Unbound, _) | (_, Readiness::WORST_SCORE) => Priority::NotReady,
         (Phase::Serving, _) if verdict.score.is_cut_off => Priority::NotReady,
         (Phase::Serving, 0) => Priority::Ready,
-        (Phase::Serving, _) => Priority::Degraded,
+        (Phase::Serving, points) => Priority::Degraded(points),
     }
 }
 
