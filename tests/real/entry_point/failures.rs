@@ -100,6 +100,40 @@ fn check_faults(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
+fn extended_a_host_outside_the_cluster_holds_no_floating_ip() -> Result<()> {
+    let hosts = hosts(3)?;
+    hosts.explain(check_former_nodes(&hosts))
+}
+
+fn check_former_nodes(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    let removed = &hosts[1];
+    let emptied = &hosts[2];
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    form_with_one_manager(hosts)?;
+    swarmr(manager, &format!("update --floating-ip {address}"))?;
+    for host in [removed, emptied] {
+        eventually("keepalived runs", WAIT_LIMIT, || {
+            ensure!(!keepalived_processes(host).is_empty(), "not yet");
+            Ok(())
+        })?;
+    }
+
+    swarmr(manager, "node rm --force h2")?;
+    eventually("the removed node withdraws", WAIT_LIMIT, || {
+        ensure_removed(hosts, removed, address.into())
+    })?;
+
+    emptied.stop_daemon()?;
+    fs::remove_file(emptied.path("/var/lib/swarmr/node/settings.json")?)?;
+    emptied.start_daemon(&[])?;
+    eventually("the emptied node withdraws", WAIT_LIMIT, || {
+        ensure_removed(hosts, emptied, address.into())
+    })
+}
+
+#[test]
 fn extended_floating_ips_of_both_families_are_in_the_certificates() -> Result<()> {
     let hosts = hosts(1)?;
     hosts.explain(check_certificates(&hosts))

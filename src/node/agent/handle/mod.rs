@@ -85,6 +85,7 @@ pub struct Agent {
     is_shutting_down: watch::Sender<bool>,
     absent_daemons: watch::Sender<BTreeSet<NodeId>>,
     has_session: watch::Sender<bool>,
+    is_expelled: watch::Sender<bool>,
     drift_checker: DriftChecker,
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
@@ -205,6 +206,12 @@ impl Agent {
 
     pub(crate) fn set_has_session(&self, has_session: bool) {
         self.has_session.send_replace(has_session);
+    }
+
+    /// Records whether the managers say that this node is not in their cluster.
+    pub(crate) fn set_expelled(&self, is_expelled: bool) {
+        self.is_expelled
+            .send_if_modified(|known| std::mem::replace(known, is_expelled) != is_expelled);
     }
 
     /// Updates the path MTUs to other nodes, to which the networks are then adjusted.

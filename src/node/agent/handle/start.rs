@@ -245,7 +245,8 @@ impl Agent {
             gossip.subscribe(),
             outputs.node_description.clone(),
         ));
-        parts.spawn_monitors(&config, &work);
+        let is_expelled = watch::Sender::new(false);
+        parts.spawn_monitors(&config, is_expelled.subscribe(), &work);
         parts.spawn(&work);
         work.tasks
             .spawn_critical(fence.clone().run(work.stop.clone()));
@@ -262,6 +263,7 @@ impl Agent {
             is_shutting_down,
             absent_daemons,
             has_session,
+            is_expelled,
             drift_checker,
             standalone,
             images,
@@ -494,7 +496,12 @@ impl Components {
         }
     }
 
-    fn spawn_monitors(&self, config: &AgentConfig, group: &Group) {
+    fn spawn_monitors(
+        &self,
+        config: &AgentConfig,
+        is_expelled: watch::Receiver<bool>,
+        group: &Group,
+    ) {
         let shared = &self.supervisor.shared;
         let engine = EngineMonitor {
             runtime: shared.runtime.clone(),
@@ -530,6 +537,7 @@ impl Components {
             let floating_ips = FloatingIps::new(
                 keepalived,
                 shared.assignment.clone(),
+                is_expelled,
                 self.readiness.verdict.subscribe(),
                 self.prober.gossip.clone(),
                 self.watcher.node_description.clone(),

@@ -121,6 +121,7 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
                 tracing::error!(
                     "this node was removed from the cluster: run swarmr leave --force on it"
                 );
+                config.agent.set_expelled(true);
                 wait = REMOVED_RETRY;
                 Outcome::Lost
             }
@@ -327,6 +328,7 @@ fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
     config.agent.assign(assignment);
     config.assigned.send_replace(config.agent.assignment());
     config.agent.set_has_session(true);
+    config.agent.set_expelled(false);
     config.agent.record_attempt(RECEIVE_ACTIVITY, None);
     true
 }

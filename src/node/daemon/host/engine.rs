@@ -242,15 +242,20 @@ impl Engine {
         })
     }
 
-    /// Stops keepalived and the proxy, and removes the containers and networks of a cluster that this
-    /// node has left.
-    pub(crate) async fn remove_everything(&self, cluster: ClusterId) {
-        // First, so that another node takes the addresses while this one still serves.
+    /// Stops keepalived, which may be that of an earlier daemon, and removes its addresses.
+    pub(crate) async fn release_floating_ips(&self) {
         if let Some(keepalived) = &self.keepalived
             && let Err(error) = keepalived.remove_directory().await
         {
             tracing::warn!(%error, "cannot remove the floating IP addresses");
         }
+    }
+
+    /// Stops keepalived and the proxy, and removes the containers and networks of a cluster that this
+    /// node has left.
+    pub(crate) async fn remove_everything(&self, cluster: ClusterId) {
+        // First, so that another node takes the addresses while this one still serves.
+        self.release_floating_ips().await;
         if let Some(proxy) = &self.proxy {
             proxy.stop().await;
         }

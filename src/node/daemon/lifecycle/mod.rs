@@ -43,9 +43,11 @@ struct Addresses {
 }
 
 impl Daemon {
-    /// Rejoins the cluster that the state directory records, after a restart.
+    /// Rejoins the cluster that the state directory records, after a restart. If it records none, the
+    /// host gives up the floating IP addresses that it has kept from an earlier one.
     pub(crate) async fn resume(&self) -> anyhow::Result<()> {
         let Some(mut settings) = self.disk.load_settings()? else {
+            self.engine.release_floating_ips().await;
             return Ok(());
         };
         if self.disk.keyring().is_locked() {
@@ -67,6 +69,7 @@ impl Daemon {
             self.disk.keyring().remove_lock()?;
         }
         let Some(identity) = self.disk.load_identity()? else {
+            self.engine.release_floating_ips().await;
             return Ok(());
         };
         let saved = settings.clone();

@@ -43,6 +43,9 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 pub(crate) struct FloatingIps {
     keepalived: Keepalived,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
+    /// Whether the managers say that this node is not in their cluster. The other candidates then
+    /// send it no advertisements, so it would be a second holder.
+    is_expelled: watch::Receiver<bool>,
     verdict: watch::Receiver<Verdict>,
     gossip: watch::Receiver<Arc<GossipHealth>>,
     description: watch::Sender<NodeDescription>,
@@ -54,7 +57,7 @@ pub(crate) struct FloatingIps {
     retry_at: Instant,
     backoff: Backoff,
     error: Option<String>,
-    /// Whether nothing is left of a keepalived, because the cluster has no floating addresses.
+    /// Whether nothing is left of a keepalived, because this node has no floating addresses to hold.
     is_removed: bool,
     /// The command for each address that this node holds.
     commands: BTreeMap<IpAddr, CommandRun>,
@@ -70,6 +73,7 @@ impl FloatingIps {
     pub(crate) fn new(
         keepalived: Keepalived,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
+        is_expelled: watch::Receiver<bool>,
         verdict: watch::Receiver<Verdict>,
         gossip: watch::Receiver<Arc<GossipHealth>>,
         description: watch::Sender<NodeDescription>,
@@ -77,6 +81,7 @@ impl FloatingIps {
         Self {
             keepalived,
             assignment,
+            is_expelled,
             verdict,
             gossip,
             description,
@@ -100,12 +105,15 @@ impl FloatingIps {
     pub(crate) async fn run(mut self) {
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
+            let is_expelled = *self.is_expelled.borrow_and_update();
             let interval = match assignment {
+                _ if is_expelled => self.remove().await,
                 Some(it) => self.reconcile(it.node, &it.routing.entry_point).await,
                 None => None,
             };
             tokio::select! {
                 Ok(()) = self.assignment.changed() => {}
+                Ok(()) = self.is_expelled.changed() => {}
                 Ok(()) = self.verdict.changed() => {}
                 () = sleep(interval.unwrap_or_default()), if interval.is_some() => {}
                 else => return,
@@ -369,6 +377,7 @@ mod tests {
         let mut floating = FloatingIps::new(
             keepalived,
             watch::channel(None).1,
+            watch::channel(false).1,
             watch::channel(Verdict::default()).1,
             watch::channel(Arc::default()).1,
             watch::channel(NodeDescription::default()).0,
