@@ -217,6 +217,13 @@ impl HostFirewall {
         closed.collect()
     }
 
+    /// Returns whether no client on `device` is forwarded to the port `target` of a task.
+    pub fn drops_published(&self, target: Port, device: &str) -> bool {
+        let packet = Packet::published(target, device);
+        self.base_chains(Hook::Forward)
+            .any(|(table, chain)| table.blocks(chain, &packet))
+    }
+
     /// Returns the firewalls that drop VXLAN packets from the encrypted tunnel. iptables is not
     /// among them, because swarmr adds the rule there itself.
     pub fn closed_tunnel(&self, vxlan_port: u16) -> Vec<Frontend> {

@@ -268,7 +268,8 @@ impl Field {
         let condition = match name {
             ("tcp" | "udp" | "sctp" | "th", "dport") => Condition::ports(&texts),
             ("meta", "l4proto") | ("ip", "protocol") => Condition::Protocol(values),
-            ("meta", "iif" | "iifname" | "oif" | "oifname") => Condition::Interface(values),
+            ("meta", "iif" | "iifname") => Condition::Interface(values),
+            ("meta", "oif" | "oifname") => Condition::OutputInterface(values),
             ("ip", "saddr" | "daddr") => Condition::addresses(&texts),
             ("ct", "state" | "status") => Condition::states(&texts),
             ("meta", "nfproto") if texts == ["ipv4"] => Condition::Constant(Match::Yes),

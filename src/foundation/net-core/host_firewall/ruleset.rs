@@ -23,28 +23,43 @@ pub enum Interface<'a> {
     Named(&'a str),
 }
 
-/// The first IPv4 packet of a connection. If it is forwarded, it leaves by its input interface.
+/// The first IPv4 packet of a connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Packet<'a> {
     /// `None` for VRRP, which has no ports.
     port: Option<Port>,
     interface: Interface<'a>,
+    /// The interface by which it leaves if it is forwarded. `None` if that is some bridge of this host.
+    output: Option<Interface<'a>>,
     /// Whether swarmr's rules have translated its destination and marked it.
     pub is_redirected: bool,
 }
 
 impl<'a> Packet<'a> {
+    /// If the packet is forwarded, it leaves by its input interface.
     pub const fn to(port: Port, interface: Interface<'a>) -> Self {
         Self {
             port: Some(port),
             interface,
+            output: Some(interface),
             is_redirected: false,
+        }
+    }
+
+    /// A client's packet for a published port, on its way to the port `target` of a task.
+    pub(super) const fn published(target: Port, device: &'a str) -> Self {
+        Self {
+            port: Some(target),
+            interface: Interface::Named(device),
+            output: None,
+            is_redirected: true,
         }
     }
 
     pub(super) const VRRP: Self = Self {
         port: None,
         interface: Interface::External,
+        output: Some(Interface::External),
         is_redirected: false,
     };
 }
@@ -81,6 +96,7 @@ pub(super) enum Condition {
     DestinationPort(Vec<RangeInclusive<u16>>),
     /// Interface names, which may end in `*`.
     Interface(Vec<String>),
+    OutputInterface(Vec<String>),
     Translated,
     Marked,
 }
@@ -142,17 +158,20 @@ impl Condition {
                 let is_listed = |port: Port| ranges.iter().any(|it| it.contains(&port.number));
                 Match::of(packet.port.is_some_and(is_listed))
             }
-            Self::Interface(patterns) => {
-                let results = patterns
-                    .iter()
-                    .map(|it| match_interface(it, packet.interface));
-                results.max().unwrap_or(Match::No)
-            }
+            Self::Interface(patterns) => match_any_interface(patterns, packet.interface),
+            Self::OutputInterface(patterns) => packet
+                .output
+                .map_or(Match::Maybe, |it| match_any_interface(patterns, it)),
             Self::Translated => Match::of(packet.is_redirected),
             Self::Marked if packet.is_redirected => Match::Maybe,
             Self::Marked => Match::No,
         }
     }
+}
+
+fn match_any_interface(patterns: &[String], interface: Interface<'_>) -> Match {
+    let results = patterns.iter().map(|it| match_interface(it, interface));
+    results.max().unwrap_or(Match::No)
 }
 
 fn match_interface(pattern: &str, interface: Interface<'_>) -> Match {

@@ -186,3 +186,33 @@ fn vrrp_is_open_only_by_its_protocol() {
         assert_eq!(closed.is_empty(), is_open, "{rule}");
     }
 }
+
+#[test]
+fn a_published_port_is_dropped_only_if_no_client_gets_through() {
+    for (rules, is_dropped) in [
+        (&[][..], false),
+        (&["-i eth0 -j DROP"], true),
+        (&["-p tcp -m tcp --dport 80 -j REJECT"], true),
+        (&["-p tcp -m tcp --dport 81 -j DROP"], false),
+        (&["-i eth1 -j DROP"], false),
+        (&["-o eth0 -j DROP"], false),
+        (&["! -s 198.51.100.0/24 -i eth0 -j DROP"], false),
+        (&["-o swr-1 -j RETURN", "-i eth0 -j DROP"], false),
+    ] {
+        let mut listing = "-P FORWARD DROP\n\
+             -A FORWARD -i swr-1 -o swr-1 -j ACCEPT\n\
+             -A FORWARD -j DOCKER-USER\n\
+             -A FORWARD -o swr-1 -m conntrack --ctstate DNAT -j ACCEPT"
+            .to_owned();
+        for rule in rules {
+            listing.push_str("\n-A DOCKER-USER ");
+            listing.push_str(rule);
+        }
+        let firewall = HostFirewall::parse(&listing, "");
+        assert_eq!(
+            firewall.drops_published(Port::tcp(80), "eth0"),
+            is_dropped,
+            "{rules:?}"
+        );
+    }
+}

@@ -76,12 +76,9 @@ impl HealthCheck {
             self.publish(persistent_faults(&mut first_seen, faults, Instant::now()));
             let mut barriers = BTreeSet::new();
             barriers.extend(firewalls.blocks_routes.then_some(Barrier::RoutePort));
-            barriers.extend(
-                self.prober
-                    .driver
-                    .drops_forwarding()
-                    .then_some(Barrier::Forwarding),
-            );
+            if firewalls.blocks_forwarding || self.prober.driver.drops_forwarding() {
+                barriers.insert(Barrier::Forwarding);
+            }
             let barriers = persistent(&mut first_seen_barriers, barriers, Instant::now());
             self.barriers
                 .send_if_modified(|known| std::mem::replace(known, barriers) != *known);
@@ -114,6 +111,7 @@ struct FirewallCheck {
     remote: Vec<RemotePort>,
     faults: Vec<String>,
     blocks_routes: bool,
+    blocks_forwarding: bool,
 }
 
 impl FirewallCheck {
@@ -127,6 +125,7 @@ impl FirewallCheck {
         if local == self.local
             && remote == self.remote
             && self.faults.is_empty()
+            && !self.blocks_forwarding
             && (is_recent || is_unused)
         {
             return;
@@ -139,6 +138,7 @@ impl FirewallCheck {
         *self = Self {
             checked_at: Some(Instant::now()),
             blocks_routes: local.are_routes_blocked_by(&firewall),
+            blocks_forwarding: local.is_forwarding_blocked_by(&firewall),
             local,
             remote,
             faults,

@@ -10,8 +10,10 @@ use swarmr_net::host_firewall::{HostFirewall, Port};
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{NodeId, Role};
 use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::host_network::HostAddress;
 
 use super::probes::{CONCURRENT_CONNECTIONS, Prober};
+use crate::network::desired::net_protocol;
 
 /// The ports on which a node accepts connections from other machines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub(crate) struct PortsInUse {
     ports: BTreeMap<Port, &'static str>,
     /// Those of them on which clients reach the routes.
     routes: Vec<Port>,
+    /// The tasks' ports to which the kernel forwards clients, with each interface of the entry point.
+    forwarded: BTreeSet<(Port, String)>,
     /// The VXLAN port inside the encrypted tunnel, if the node has peers there.
     tunnelled: Option<u16>,
     /// Whether the node shares a floating IP address with other candidates.
@@ -27,8 +31,8 @@ pub(crate) struct PortsInUse {
 }
 
 impl PortsInUse {
-    /// Leaves out the published ports that the kernel forwards, because they are not input.
-    fn of(assignment: &Assignment, tunnel_port: u16) -> Self {
+    /// The published ports that the kernel forwards are not input. `host` are this host's addresses.
+    fn of(assignment: &Assignment, tunnel_port: u16, host: &[HostAddress]) -> Self {
         let mut ports = BTreeMap::new();
         let networks = || assignment.networks.iter();
         let has_peers =
@@ -57,6 +61,8 @@ impl PortsInUse {
         }
         let services = networks().flat_map(|network| &network.services);
         let waking = BTreeSet::from_iter(services.filter(|it| it.wakes).map(|it| it.service));
+        let entrances = entrances(assignment, host);
+        let mut forwarded = BTreeSet::new();
         for port in &assignment.published {
             let is_relayed = port.proxy_protocol.is_some() || waking.contains(&port.service);
             let is_loopback =
@@ -64,12 +70,22 @@ impl PortsInUse {
             if is_relayed && !is_loopback && port.protocol == Protocol::Tcp {
                 ports.insert(Port::tcp(port.published), "published port");
             }
+            let target = Port {
+                protocol: net_protocol(port.protocol),
+                number: port.target,
+            };
+            for entrance in entrances.iter().filter(|_| !is_relayed) {
+                if port.host_ips.is_empty() || port.host_ips.contains(&entrance.address) {
+                    forwarded.insert((target, entrance.device.clone()));
+                }
+            }
         }
         let routing = assignment.routing.settings.iter();
         let routes = routing.flat_map(|it| [it.http_port(), it.https_port()]);
         Self {
             ports,
             routes: routes.map(Port::tcp).collect(),
+            forwarded,
             tunnelled: has_peers(true).then_some(assignment.data_path_port),
             uses_vrrp: (entry_point.floating_ips.iter()).any(|it| it.candidates.len() > 1),
         }
@@ -77,6 +93,11 @@ impl PortsInUse {
 
     pub(crate) fn are_routes_blocked_by(&self, firewall: &HostFirewall) -> bool {
         !firewall.closed_ports(&self.routes).is_empty()
+    }
+
+    pub(crate) fn is_forwarding_blocked_by(&self, firewall: &HostFirewall) -> bool {
+        let mut forwarded = self.forwarded.iter();
+        forwarded.any(|(target, device)| firewall.drops_published(*target, device))
     }
 
     /// Describes what `firewall` blocks, with the commands that open it.
@@ -110,6 +131,28 @@ impl PortsInUse {
         });
         closed.chain(tunnel).chain(vrrp).collect()
     }
+}
+
+/// Returns where the clients of the entry point arrive: at this node's floating addresses, or else,
+/// with a readiness port, at its data path address.
+fn entrances(assignment: &Assignment, host: &[HostAddress]) -> Vec<HostAddress> {
+    let entry_point = &assignment.routing.entry_point;
+    let mut found = Vec::new();
+    for floating in &entry_point.floating_ips {
+        let mut candidates = floating.candidates.iter();
+        let own = candidates.find(|it| it.node == assignment.node);
+        found.extend(own.map(|it| HostAddress {
+            address: floating.address,
+            device: it.device.clone(),
+        }));
+    }
+    if found.is_empty() && entry_point.ready_port.is_some() {
+        let own = host
+            .iter()
+            .find(|it| it.address == assignment.data_path_addr);
+        found.extend(own.cloned());
+    }
+    found
 }
 
 /// Returns the TCP ports that a node serves to other nodes, with their purposes.
@@ -157,8 +200,14 @@ fn floating_ports(assignment: &Assignment) -> impl Iterator<Item = RemotePort> {
 impl Prober {
     pub(crate) fn ports_in_use(&self) -> PortsInUse {
         let assignment = self.assignment.borrow().clone();
+        let host = self
+            .node_description
+            .borrow()
+            .host_network
+            .addresses
+            .clone();
         assignment
-            .map(|it| PortsInUse::of(&it, self.tunnel_port))
+            .map(|it| PortsInUse::of(&it, self.tunnel_port, &host))
             .unwrap_or_default()
     }
 
