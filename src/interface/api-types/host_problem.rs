@@ -127,8 +127,8 @@ pub fn network_remarks(node: &Node) -> Vec<HostProblem> {
     let proxy = (!faults.is_empty()).then(|| HostProblem {
         kind: PROXY_FAILING,
         what: format!("its proxy cannot serve routes: {}", faults.join("; ")),
-        next: "if another program uses the port, stop it or change the cluster's --http-port or --https-port; \
-               otherwise see the node's log: journalctl -u swarmr",
+        next: "if another program uses the port, stop it or change the cluster's --http-port, --https-port or \
+               --ready-port; otherwise see the node's log: journalctl -u swarmr",
     });
     let all = [conflict, fault].into_iter();
     all.filter(|problem| !problem.what.is_empty())

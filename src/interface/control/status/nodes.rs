@@ -78,6 +78,9 @@ pub(super) fn missing_managers(
         let name = name_of(state, *id);
         let missed_since = consensus.missed_since.get(id).copied();
         let mut next = format!("restart it, or check that UDP traffic to {addr} is allowed");
+        if state.cluster().is_some_and(|it| it.unlock_key.is_some()) {
+            next = format!("if it has restarted, run swarmr unlock on it; otherwise {next}");
+        }
         // Removing a node needs a quorum.
         if report.has_quorum {
             next += &format!("; if it is permanently lost: swarmr node rm --force {id}");
