@@ -33,6 +33,20 @@ pub fn load_balancer_name(namespace: &str, service: &str) -> String {
     qualify(namespace, &format!("{service}.lb"))
 }
 
+/// Ends the name of a stand-in. No Service can have a dot in its name.
+const STAND_IN_SUFFIX: &str = ".missing";
+
+/// Returns the name of a Service's stand-in: the selector service without members that has the
+/// paths of Ingresses while the Service or their port is missing.
+pub fn stand_in_name(namespace: &str, service: &str) -> String {
+    qualify(namespace, &format!("{service}{STAND_IN_SUFFIX}"))
+}
+
+/// Returns the name of the Service that a selector service of Kubernetes stands in for, if any.
+pub fn stands_in_for(name: &str) -> Option<&str> {
+    name.strip_suffix(STAND_IN_SUFFIX)
+}
+
 /// Writes 128 bits as a UUID. All of them are kept, so different IDs have different UIDs.
 pub fn uid(bits: u128) -> String {
     let mut text = format!("{bits:032x}");

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::ServiceId;
+use swarmr_spec::kubernetes::stands_in_for;
 use swarmr_state::State;
 use swarmr_state::assignment::AssignedRoute;
 use swarmr_state::objects::condition::FailingRoute;
@@ -59,6 +60,11 @@ fn auth_problem(state: &State, route: &AssignedRoute) -> Option<String> {
     Some(format!("route {address} refuses all requests: {why}"))
 }
 
+fn is_stand_in(state: &State, name: &str) -> bool {
+    let selector = state.selector_service(name);
+    selector.is_some_and(|it| it.spec.kubernetes) && stands_in_for(name).is_some()
+}
+
 fn describe_missing_backends(state: &State, route: &AssignedRoute, report: &mut StatusReport) {
     let name = &route.service_name;
     let next = match state.service(route.service) {
@@ -68,6 +74,8 @@ fn describe_missing_backends(state: &State, route: &AssignedRoute, report: &mut 
             format!("scale {name} up, or remove its routes")
         }
         Some(_) => format!("swarmr service ps {name} shows why"),
+        // The report has a problem for its Ingress.
+        None if is_stand_in(state, name) => return,
         None => format!("check that the selector of {name} matches tasks that are ready"),
     };
     let what = format!(

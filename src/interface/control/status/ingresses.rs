@@ -1,5 +1,4 @@
-//! Status findings about Ingresses whose Service or port is missing. Their paths have no routes, so
-//! the checks of routes do not see them.
+//! Status findings about Ingresses whose Service or port is missing.
 
 use swarmr_api_types::status::StatusReport;
 use swarmr_kube_lower::broken_ingresses;

@@ -10,3 +10,4 @@ mod rewrite;
 mod routes;
 mod scope;
 pub(crate) mod service;
+mod stand_in;

@@ -176,6 +176,11 @@ impl Routes {
         self.served().any(|it| it.service == service)
     }
 
+    /// Returns the Service of each path, whether or not it exists.
+    pub(super) fn services(&self) -> impl Iterator<Item = &str> {
+        self.served().map(|it| it.service.as_str())
+    }
+
     pub(super) fn services_of(&self, ingress: &str) -> BTreeSet<&str> {
         let own = self.served().filter(|it| it.ingress == ingress);
         own.map(|it| it.service.as_str()).collect()
@@ -300,9 +305,27 @@ impl Routes {
         routes.sort_by_key(HttpRoute::address);
         routes
     }
+
+    /// Returns the routes to the Service `name` that [`Self::to_service`] leaves out, or all of them
+    /// if there is no such `service`. They lead to `port` instead.
+    pub(super) fn without_backend(
+        &self,
+        name: &str,
+        service: Option<&Value>,
+        port: u16,
+    ) -> Vec<HttpRoute> {
+        let mut routes = Vec::new();
+        for entry in self.served().filter(|it| it.service == name) {
+            if service.is_none_or(|it| entry.port_in(k8s::Service::new(it)).1.is_none()) {
+                routes.push(entry.route_to(port));
+            }
+        }
+        routes.sort_by_key(HttpRoute::address);
+        routes
+    }
 }
 
-/// Describes the first path of an Ingress that has no route, because its Service or port is missing.
+/// Describes the first path of an Ingress whose Service or port is missing.
 pub(super) fn missing_backend(state: &State, ingress: &Value) -> Option<String> {
     let typed = k8s::Ingress::new(ingress);
     let mut entries = rewritten_paths(typed);

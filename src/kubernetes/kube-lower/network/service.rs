@@ -18,9 +18,9 @@ use swarmr_spec::validate::validate_selector_service;
 use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 use swarmr_state::{Op, SelectorService, State};
 
-use super::endpoints;
 use super::routes::Routes;
 use super::scope::Scope;
+use super::{endpoints, stand_in};
 use crate::json::{changes, name_of, namespace_of, port, port_ref, protocol};
 use crate::lowering::Lowering;
 use crate::{Lowered, problems};
@@ -155,9 +155,7 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     }
     check_api_service(lowering, service)?;
     report_unreachable(lowering, service)?;
-    let namespace = lowering.namespace.clone();
-    let scope = Scope::Services([lowering.name.clone()].into());
-    let routes = Routes::of(lowering, &namespace, &scope).to_service(lowering, service);
+    let routes = update_stand_in(lowering).to_service(lowering, service);
     let spec = SelectorServiceSpec {
         endpoints: endpoints::of_service(lowering, service),
         ..selector_service(lowering, service, existing, routes)?
@@ -168,6 +166,18 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     }
     write_service_and_balancer(lowering, service, spec);
     Ok(())
+}
+
+/// Updates the stand-in of the Service that is written or removed, and returns the routes that
+/// concern that Service.
+fn update_stand_in(lowering: &mut Lowering<'_>) -> Routes {
+    let namespace = lowering.namespace.clone();
+    let name = lowering.name.clone();
+    let service = lowering.object;
+    let scope = Scope::Services([name.clone()].into());
+    let routes = Routes::of(lowering, &namespace, &scope);
+    stand_in::update(lowering, &namespace, &name, service, &routes);
+    routes
 }
 
 /// Tells the client if the Service selects a Swarm service whose tasks cannot be its backends.
@@ -301,6 +311,7 @@ pub(crate) fn remove(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let balancer = load_balancer_name(&lowering.namespace, &lowering.name);
     delete(lowering, balancer);
     delete(lowering, qualify(&lowering.namespace, &lowering.name));
+    update_stand_in(lowering);
     Ok(())
 }
 
@@ -333,6 +344,7 @@ pub(super) fn update_routes(
         yield_to_routes(lowering, &service, &spec);
         put(lowering, spec);
     }
+    stand_in::update_all(lowering, namespace, scope, routes);
     Ok(())
 }
 

@@ -283,6 +283,52 @@ fn an_ingress_is_broken_while_its_service_or_port_is_missing() {
 }
 
 #[test]
+fn a_path_stays_closed_while_its_service_or_port_is_missing() {
+    let annotations = json!({"nginx.ingress.kubernetes.io/whitelist-source-range": "192.0.2.0/24"});
+    let closed = json!({"metadata": {"annotations": annotations}});
+    let closed = ingress("admin", "/admin", "admin", closed);
+    let renamed = json!({"ports": [{"name": "other", "port": 80}]});
+    let renamed = service("admin", renamed);
+    let steps = [
+        (Kind::Ingress, Some(closed)),
+        (Kind::Ingress, None),
+        (Kind::Service, Some(service("admin", json!({})))),
+        (Kind::Service, Some(renamed)),
+        (Kind::Service, None),
+    ];
+    let mut start = Cluster::new();
+    start.create(Kind::Service, service("web", json!({})));
+    start.create(Kind::Ingress, ingress("site", "/", "web", json!({})));
+    let exists = |cluster: &Cluster, kind: Kind| {
+        let key = DocumentKey::new(kind.key(), SHOP, "admin");
+        cluster.state.document(&key).is_some()
+    };
+    // Each digit of `order` chooses a step.
+    for order in 0..steps.len().pow(3) {
+        let mut cluster = Cluster {
+            state: start.state.clone(),
+        };
+        for digit in 0..3 {
+            let (kind, written) = &steps[order / steps.len().pow(digit) % steps.len()];
+            match written {
+                Some(written) => {
+                    cluster.create(*kind, written.clone());
+                }
+                None if exists(&cluster, *kind) => cluster.delete(*kind, "admin"),
+                None => {}
+            }
+            let mut routes = cluster.state.assigned_routes();
+            routes.retain(|it| it.route.address() == "shop.test/admin");
+            let has_ingress = exists(&cluster, Kind::Ingress);
+            assert_eq!(routes.len(), usize::from(has_ingress), "order {order}");
+            assert!(routes.iter().all(|it| it.route.is_protected()));
+            assert!(has_ingress || cluster.selector("admin.missing").is_none());
+            assert_eq!(crate::outdated_services(&cluster.state, 1), []);
+        }
+    }
+}
+
+#[test]
 fn the_ingresses_of_a_host_share_its_certificate_and_not_its_paths() {
     let mut cluster = Cluster::new();
     for name in ["web", "api"] {
