@@ -2,6 +2,7 @@
 
 use golden::{Form, Group};
 use swarmr_spec::extension::AlertThresholds;
+use swarmr_spec::service::Protocol;
 use swarmr_spec::{Nanos, ServiceId, TaskId};
 use swarmr_state::objects::condition::{Condition, EngineOutage, FailingRoute, LowDisk, Scarce};
 use swarmr_state::objects::strain::{LimitKind, SlowRoute, Strain, StrainedTask};
@@ -60,5 +61,10 @@ fn condition_format_is_compatible_with_releases() {
         memory_percent: Some(80),
     };
     check_sample(&mut group, "thresholds", &thresholds);
+    let unbound = Condition {
+        unbound_ports: [(Protocol::Tcp, 22)].into(),
+        ..Condition::default()
+    };
+    check_sample(&mut group, "unbound", &unbound);
     group.finish();
 }

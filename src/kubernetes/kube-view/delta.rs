@@ -144,6 +144,15 @@ impl<'a> Delta<'a> {
         self.after.changed_nodes(self.before).next().is_some()
     }
 
+    pub(crate) fn changes_unbound_ports(&self) -> bool {
+        let mut changed = self.after.changed_nodes(self.before);
+        changed.any(|(old, new)| {
+            old.zip(new).is_some_and(|(old, new)| {
+                old.description.condition.unbound_ports != new.description.condition.unbound_ports
+            })
+        })
+    }
+
     pub(crate) fn changes_cluster(&self) -> bool {
         self.before.cluster().map(Arc::as_ptr) != self.after.cluster().map(Arc::as_ptr)
     }

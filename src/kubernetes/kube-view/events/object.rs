@@ -106,8 +106,8 @@ fn pending_load_balancer(service: k8s::Service<'_>, at: Timestamp) -> Option<Eve
         let ports =
             Vec::from_iter(ports.map(|it| format!("{}/{}", it.port().unwrap_or(0), it.protocol())));
         let message = format!(
-            "cannot publish {} on the nodes: a port is used by another service, by the HTTP routes \
-             or by swarmr itself; free it, choose another port, or use the node port",
+            "cannot publish {} on the nodes: a port is used by another service, by the HTTP routes, \
+             by a program of the nodes or by swarmr itself; free it, choose another port, or use the node port",
             ports.join(", ")
         );
         Event::warning("SyncLoadBalancerFailed", at, message)

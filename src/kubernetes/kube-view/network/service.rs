@@ -12,7 +12,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::{qualify, short_name};
-use swarmr_state::{Document, SelectorService, State};
+use swarmr_state::{Document, Node, SelectorService, State};
 
 use crate::delta::{Delta, Key, covers, document_keys, key};
 use crate::json::{self, compact};
@@ -36,9 +36,13 @@ pub(super) fn key_of(state: &State, native: &SelectorService) -> Key {
     key(namespace, name.strip_suffix(".lb").unwrap_or(name))
 }
 
-/// Returns the status of a load balancer on the nodes that are up, and their last change.
-fn node_addresses(state: &State, point: impl Fn(IpAddr) -> Value) -> (Value, u64) {
-    let up = state.nodes().filter(|it| !it.is_down());
+/// Returns the status of a load balancer on the nodes that are up and serve it, and their last change.
+fn node_addresses(
+    state: &State,
+    serves: impl Fn(&Node) -> bool,
+    point: impl Fn(IpAddr) -> Value,
+) -> (Value, u64) {
+    let up = state.nodes().filter(|it| !it.is_down() && serves(it));
     let addresses = BTreeSet::from_iter(up.map(|it| it.advertised_addresses()[0]));
     let points = Value::from_iter(addresses.into_iter().take(ADDRESSES_MAX).map(point));
     let version = state.nodes().map(|it| it.meta.version).max().unwrap_or(0);
@@ -84,7 +88,7 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
 
 pub(crate) fn affected(delta: &Delta<'_>) -> Vec<Key> {
     let mut natives = delta.selector_services();
-    if !delta.nodes().is_empty() {
+    if !delta.nodes().is_empty() || delta.changes_unbound_ports() {
         let published = delta.after.selector_services();
         let published = published.filter(|it| it.published_ports().next().is_some());
         natives.extend(published.map(|it| (delta.after, &**it)));
@@ -131,7 +135,7 @@ fn is_own_class(class: &Document) -> bool {
 fn ingress_balancer(state: &State, ingress: &Value) -> (Value, u64) {
     let has_class = k8s::Ingress::new(ingress).class_name().is_some();
     if !has_class || class_of(state, ingress).is_some_and(is_own_class) {
-        node_addresses(state, |ip| json!({"ip": ip}))
+        node_addresses(state, |_| true, |ip| json!({"ip": ip}))
     } else {
         (json!({}), 0)
     }
@@ -142,7 +146,12 @@ fn service_balancer(state: &State, namespace: &str, name: &str) -> (Value, u64) 
     let Some(balancer) = state.selector_service(&load_balancer_name(namespace, name)) else {
         return (json!({}), 0);
     };
-    let (status, changed) = node_addresses(state, |ip| json!({"ip": ip, "ipMode": "VIP"}));
+    let has_ports = |node: &Node| {
+        let unbound = &node.description.condition.unbound_ports;
+        balancer.published_ports().all(|it| !unbound.contains(&it))
+    };
+    let (status, changed) =
+        node_addresses(state, has_ports, |ip| json!({"ip": ip, "ipMode": "VIP"}));
     (status, changed.max(balancer.meta.version))
 }
 

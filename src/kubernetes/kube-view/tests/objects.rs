@@ -3,6 +3,10 @@
 use serde_json::{Value, json};
 use swarmr_kube_model::json::items;
 use swarmr_kube_model::{Kind, complete};
+use swarmr_spec::NodeId;
+use swarmr_spec::service::Protocol;
+use swarmr_state::Op;
+use swarmr_state::command::NodeObservation;
 use swarmr_state::objects::task::TaskState;
 
 use super::cluster::Cluster;
@@ -78,6 +82,36 @@ fn load_balancers_and_ingresses_have_the_addresses_of_the_nodes() {
             json!({"ingressClassName": class, "defaultBackend": backend}),
         ));
         assert_eq!(cluster.get(Kind::Ingress, class)["status"], status);
+    }
+}
+
+#[test]
+fn a_load_balancer_lists_only_the_nodes_that_have_its_ports() {
+    let mut cluster = Cluster::new(1);
+    cluster.put(service("git", "git", "LoadBalancer"));
+    for (number, port, expected) in [
+        (1_u8, 8000, vec!["192.0.2.2"]),
+        (2, 8000, vec![]),
+        (1, 22, vec!["192.0.2.1"]),
+    ] {
+        let before = cluster.state.clone();
+        let node = NodeId::from_bits(number.into());
+        let mut description = before.node(node).unwrap().description.clone();
+        description.condition.unbound_ports = [(Protocol::Tcp, port)].into();
+        let observation = NodeObservation {
+            node,
+            state: None,
+            description: Some(description),
+            addr: None,
+        };
+        cluster.apply(Op::ObserveNodes(vec![observation])).unwrap();
+        let view = cluster.get(Kind::Service, "git");
+        let points = items(&view["status"]["loadBalancer"]["ingress"]);
+        let addresses: Vec<&str> = points.iter().map(|it| text(&it["ip"])).collect();
+        assert_eq!(addresses, expected);
+        let delta = crate::delta::Delta::new(&before, &cluster.state, None);
+        let affected = crate::network::service::affected(&delta);
+        assert!(affected.iter().any(|(_, name)| name == "git"));
     }
 }
 

@@ -205,7 +205,7 @@ impl State {
         node
     }
 
-    /// Keeps what concerns the visible tasks and routes. The texts of faults name networks and hosts.
+    /// Keeps what concerns the visible tasks, ports and routes. The texts of faults name networks and hosts.
     fn restricted_condition(&self, condition: &Condition) -> Condition {
         let engine_outage = condition.engine_outage.as_ref().map(|outage| {
             let tasks = outage.running_tasks.iter().copied();
@@ -224,7 +224,13 @@ impl State {
         strain.slow_routes.retain(|route| is_visible(route.service));
         strain.tasks.retain(|it| self.task(it.task).is_some());
         strain.lacks_cpu = false;
+        let mut unbound_ports = condition.unbound_ports.clone();
+        unbound_ports.retain(|port| {
+            let mut selectors = self.selector_services();
+            selectors.any(|selector| selector.published_ports().any(|it| it == *port))
+        });
         Condition {
+            unbound_ports,
             engine_outage,
             failing_routes,
             strain,

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
+use swarmr_spec::service::Protocol;
 use swarmr_spec::{Nanos, ServiceId, TaskId};
 
 use super::floating_ip::FloatingIpReport;
@@ -23,6 +24,9 @@ pub struct Condition {
     /// Persistent faults of the node's data path, including failed probes of other nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network_faults: Vec<String>,
+    /// The published ports that the node cannot bind, as when a program of its host listens there.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unbound_ports: BTreeSet<(Protocol, u16)>,
     /// Why the node's proxy cannot serve HTTP routes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub proxy_faults: Vec<String>,

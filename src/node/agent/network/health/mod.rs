@@ -11,8 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::balance::{PortBinding, Protocol as NetProtocol};
 use swarmr_net::tick;
 use swarmr_protocol::load::ProxyStatus;
+use swarmr_spec::service::Protocol;
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -35,6 +37,7 @@ pub(super) const PROBED_NODES: usize = 2;
 /// Limits on the number and size of reported faults, which are stored in the replicated state.
 const FAULTS_MAX: usize = 10;
 const FAULT_BYTES_MAX: usize = 1 << 10;
+const UNBOUND_PORTS_MAX: usize = 1_000;
 
 /// A way in which this host's firewall keeps clients out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,8 +56,29 @@ pub(crate) struct HealthCheck {
 
 impl HealthCheck {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let checks = async { tokio::join!(self.check(), peers::monitor(&self.prober)) };
+        let checks = async {
+            tokio::join!(
+                self.check(),
+                peers::monitor(&self.prober),
+                self.report_unbound_ports()
+            )
+        };
         stop.run_until_cancelled(checks).await;
+    }
+
+    /// Does not wait for `GRACE`, because clients take a load balancer's addresses for its readiness.
+    async fn report_unbound_ports(&self) {
+        let mut progress = self.prober.progress.clone();
+        loop {
+            let ports = reported_ports(&progress.borrow_and_update().unbound_ports);
+            self.node_description.send_if_modified(|node_description| {
+                let known = &mut node_description.condition.unbound_ports;
+                std::mem::replace(known, ports) != *known
+            });
+            if progress.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     async fn check(&self) {
@@ -101,6 +125,18 @@ impl HealthCheck {
             std::mem::replace(known, faults) != *known
         });
     }
+}
+
+fn reported_ports(bindings: &BTreeSet<PortBinding>) -> BTreeSet<(Protocol, u16)> {
+    let ports = bindings.iter().map(|binding| {
+        let protocol = match binding.protocol {
+            NetProtocol::Tcp => Protocol::Tcp,
+            NetProtocol::Udp => Protocol::Udp,
+            NetProtocol::Sctp => Protocol::Sctp,
+        };
+        (protocol, binding.port)
+    });
+    ports.take(UNBOUND_PORTS_MAX).collect()
 }
 
 /// The last check of the firewalls. It starts processes, so it does not run in every round.
