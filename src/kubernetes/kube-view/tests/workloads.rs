@@ -250,6 +250,33 @@ fn a_daemon_set_knows_its_nodes_before_it_has_pods() {
     );
 }
 
+#[test]
+fn a_cordoned_node_gets_the_pods_of_daemon_sets_but_no_swarm_tasks() {
+    let fields = [
+        "desiredNumberScheduled",
+        "updatedNumberScheduled",
+        "numberAvailable",
+    ];
+    let mut cluster = Cluster::new(1);
+    let mut node = cluster.get(Kind::Node, "n2");
+    node["spec"]["unschedulable"] = true.into();
+    cluster.put(node);
+    for image in ["app:1", "app:2"] {
+        cluster.put(workload(Kind::DaemonSet, "logs", image, 1));
+        cluster.settle();
+        assert_eq!(
+            counts(&cluster.get(Kind::DaemonSet, "logs"), fields),
+            [2, 2, 2]
+        );
+    }
+    let template = json!({"ContainerSpec": {"Image": "app:1"}});
+    let spec = json!({"Name": "shop_old", "Mode": {"Global": {}}, "TaskTemplate": template});
+    cluster.create_swarm_service(spec).unwrap();
+    cluster.settle();
+    let old = cluster.state.service_named("shop_old").unwrap();
+    assert_eq!(cluster.state.tasks_of(old.id).count(), 1);
+}
+
 fn end_running_pods(cluster: &mut Cluster, state: TaskState) {
     cluster.settle();
     for pod in cluster.select(Kind::Pod, "", "status.phase=Running") {

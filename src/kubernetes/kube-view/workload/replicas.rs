@@ -328,7 +328,7 @@ pub(super) fn daemon_set(
         }
         let eligible = state
             .nodes()
-            .filter(|it| !service.stopped && is_eligible_node(it, &service.spec));
+            .filter(|it| !service.stopped && is_eligible_node(state, it, &service.spec));
         desired.extend(eligible.map(|it| it.id).chain(scheduled.iter().copied()));
     }
     let status = json!({
@@ -351,9 +351,9 @@ pub(super) fn daemon_set(
 }
 
 /// Returns whether the planner gives a node a new task of a global service.
-fn is_eligible_node(node: &Node, spec: &ServiceSpec) -> bool {
+fn is_eligible_node(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
     let mut taints = node.spec.taints();
-    node.takes_tasks()
+    node.takes_tasks_with(state.tolerates_pause(spec))
         && node.unmet_constraint(spec).is_none()
         && node.runs_platform_of(spec)
         && taints.all(|taint| {

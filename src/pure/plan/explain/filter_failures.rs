@@ -217,7 +217,7 @@ pub(crate) fn of(
     if node.status.state != NodeState::Ready {
         failures.push(FilterFailure::State(node.status.state));
     }
-    if node.spec.availability != Availability::Active {
+    if !node.is_available(requirements.tolerates_pause) {
         failures.push(FilterFailure::Availability(node.spec.availability));
     }
     if node.goes_down() {

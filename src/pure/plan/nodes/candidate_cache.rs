@@ -202,7 +202,7 @@ impl Ranking {
             .iter()
             .map(|level| value_of(*level, node).unwrap_or_default().into_owned())
             .collect();
-        let is_suitable = node.takes_tasks()
+        let is_suitable = node.takes_tasks_with(requirements.tolerates_pause)
             && requirements.is_suitable(node)
             && requirements.admission.reject(node).is_none();
         let penalty = requirements.admission.penalty(node);

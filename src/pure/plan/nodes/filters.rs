@@ -22,6 +22,7 @@ pub(crate) struct Requirements<'a> {
     pub(crate) request: ResourceRequest<'a>,
     pub(crate) plugins: Plugins<'a>,
     pub(crate) admission: Admission<'a>,
+    pub(crate) tolerates_pause: bool,
     /// Each constraint's text and parsed form. No node satisfies one that cannot be parsed
     /// (`None`).
     constraints: Vec<(&'a str, Option<Constraint>)>,
@@ -41,6 +42,7 @@ impl<'a> Requirements<'a> {
             request: ResourceRequest::of(spec),
             plugins: Plugins::of(spec),
             admission: Admission::of(spec),
+            tolerates_pause: state.tolerates_pause(spec),
             constraints: placement
                 .iter()
                 .flat_map(|placement| &placement.constraints)
@@ -79,7 +81,7 @@ impl<'a> Requirements<'a> {
         own: u64,
         is_suitable: bool,
     ) -> Option<NodeRejection> {
-        if !node.takes_tasks() {
+        if !node.takes_tasks_with(self.tolerates_pause) {
             Some(NodeRejection::NotAvailable)
         } else if !fits(&self.reserved, node, usage) {
             Some(NodeRejection::InsufficientResources)

@@ -54,8 +54,9 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let mut slots = Vec::new();
     for node in reconciler.state.nodes().filter(|node| qualifies(node)) {
         let slot = Slot::Node(node.id);
-        // A paused or tainted node keeps its task but gets no new one.
-        let accepts_tasks = node.takes_tasks() && !requirements.admission.is_repelled_by(node);
+        // A paused or tainted node keeps its task but gets no new one, unless the service tolerates that.
+        let accepts_tasks = node.takes_tasks_with(requirements.tolerates_pause)
+            && !requirements.admission.is_repelled_by(node);
         if accepts_tasks && restart::is_vacant(reconciler, slot) {
             restart::fill(reconciler, slot, version);
         }

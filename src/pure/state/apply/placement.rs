@@ -83,9 +83,11 @@ impl State {
         node: NodeId,
         requirements: &TaskRequirements,
     ) -> Result<Allocation, PlacementError> {
-        let on = self.nodes.get(&node).filter(|node| node.takes_tasks());
-        let on = on.ok_or(PlacementError::NotEligible)?;
         let spec = requirements.service.specs.get(&requirements.spec_version);
+        let tolerates_pause = spec.is_some_and(|spec| self.tolerates_pause(spec));
+        let on = self.nodes.get(&node);
+        let on = on.filter(|node| node.takes_tasks_with(tolerates_pause));
+        let on = on.ok_or(PlacementError::NotEligible)?;
         if self.has_namespaces()
             && let Some(wait) = spec.and_then(|spec| self.quota_wait(spec))
         {

@@ -126,6 +126,8 @@ features! {
         ConfirmedBindings;
         /// A node is sent only the changes of its copies and replicas.
         VolumeDeltas;
+        /// A paused node gets the pods of DaemonSets.
+        DaemonSetsOnPausedNodes;
     }
 
     FIFTH "swarmr 0.3.0" {

@@ -96,10 +96,24 @@ impl Node {
 
     /// Returns whether the node accepts new tasks.
     pub fn takes_tasks(&self) -> bool {
+        self.takes_tasks_with(false)
+    }
+
+    /// Like [`Self::takes_tasks`], given the answer of [`crate::State::tolerates_pause`] for them.
+    pub fn takes_tasks_with(&self, tolerates_pause: bool) -> bool {
         self.status.state == NodeState::Ready
-            && self.spec.availability == Availability::Active
+            && self.is_available(tolerates_pause)
             && !self.goes_down()
             && !self.is_engine_down()
+    }
+
+    /// Returns whether the node's availability admits a new task.
+    pub const fn is_available(&self, tolerates_pause: bool) -> bool {
+        match self.spec.availability {
+            Availability::Active => true,
+            Availability::Pause => tolerates_pause,
+            Availability::Drain => false,
+        }
     }
 
     /// Returns whether the node's engine is down or does not answer. Its daemon may still respond.

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarmr_spec::TaskId;
 use swarmr_spec::extension::EphemeralContainer;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind, uid};
 use swarmr_spec::namespace::short_name;
 use swarmr_spec::service::Labels;
 use swarmr_spec::template::ORDINAL;
+use swarmr_spec::{ServiceSpec, TaskId};
 
 use super::document::{CLAIMS, DocumentKey};
 use super::node::Node;
 use super::task::{Slot, Task};
-use crate::State;
+use crate::{Feature, State};
 
 /// The label and annotation that hold the slot of a pod of an indexed Job.
 pub(super) const COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
@@ -105,6 +105,12 @@ fn id_suffix(id: impl std::fmt::Display) -> String {
 }
 
 impl State {
+    /// Returns whether a paused node gets new tasks of a spec. DaemonSets tolerate a cordon.
+    pub fn tolerates_pause(&self, spec: &ServiceSpec) -> bool {
+        spec.is_workload_of(WorkloadKind::DaemonSet)
+            && self.supports(Feature::DaemonSetsOnPausedNodes)
+    }
+
     /// Returns the workload in the spec that a task runs.
     pub fn workload_of(&self, task: &Task) -> Option<&Workload> {
         self.spec_of(task)?.workload()

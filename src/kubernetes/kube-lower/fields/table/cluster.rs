@@ -66,7 +66,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("PriorityClass", "description globalDefault metadata preemptionPolicy value", &[]),
     fields("Node", "metadata spec", &[]),
     fields("NodeSpec", "taints", &[
-        note("unschedulable", "it sets the availability `pause`, under which the node gets no new pods of DaemonSets either"),
+        note("unschedulable", "it sets the availability `pause`, under which only DaemonSets get new pods on the node"),
         warn("configSource externalID podCIDR podCIDRs providerID", Changed, NODE_IS_MANAGED),
     ]),
     fields("Taint", "effect key timeAdded value", &[]),

@@ -226,8 +226,11 @@ pub(crate) fn is_open(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
         return !ordered::is_partitioned(reconciler, slot);
     };
     let admission = Admission::of(&reconciler.service.spec);
+    let tolerates_pause = reconciler.state.tolerates_pause(&reconciler.service.spec);
     let node = reconciler.state.node(node);
-    node.is_some_and(|node| node.takes_tasks() && admission.reject(node).is_none())
+    node.is_some_and(|node| {
+        node.takes_tasks_with(tolerates_pause) && admission.reject(node).is_none()
+    })
 }
 
 /// Classifies a slot and stops its redundant tasks. With `keeps_old`, an outdated task keeps running
