@@ -158,6 +158,27 @@ fn a_rollback_takes_code_and_data_back_and_one_command_undoes_it() -> Result<()>
 }
 
 #[test]
+fn going_forward_runs_the_migration_only_if_a_restore_has_undone_it() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.upgrade()?;
+    let new_runs_going_forward = || -> Result<usize> {
+        let before = shop.runs("shop_migrate")?;
+        shop.ok("rollback --to 2")?;
+        Ok(shop.runs("shop_migrate")?.difference(&before).count())
+    };
+    shop.ok("rollback --data --yes")?;
+    assert_eq!(new_runs_going_forward()?, 1);
+    shop.ok("rollback --to 1")?;
+    assert_eq!(new_runs_going_forward()?, 0);
+
+    // This restore changes no spec.
+    shop.ok("rollback --to 1")?;
+    shop.ok("rollback --data --to 1 --yes")?;
+    assert_eq!(new_runs_going_forward()?, 1);
+    shop.expect("shop", "1", 2)
+}
+
+#[test]
 fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Result<()> {
     let shop = Shop::start()?;
     let path = shop.directory.path().join("compose.yaml");

@@ -102,6 +102,7 @@ fn stack_history_formats_are_compatible_with_releases() {
         failure: None,
         was_rolled_back: false,
         has_started_job: false,
+        has_restored_data: false,
         is_rotation: false,
         snapshot: None,
         inputs: None,
@@ -249,6 +250,7 @@ fn release_progress_formats_are_compatible_with_releases() {
         failure: Some(failure),
         was_rolled_back: true,
         has_started_job: false,
+        has_restored_data: false,
         is_rotation: true,
         snapshot: None,
         inputs: None,
@@ -259,6 +261,11 @@ fn release_progress_formats_are_compatible_with_releases() {
         ..release.clone()
     };
     check_sample(&mut group, "Release-started-job", &with_job);
+    let with_data = Release {
+        has_restored_data: true,
+        ..release.clone()
+    };
+    check_sample(&mut group, "Release-restored-data", &with_data);
     let inputs = ReleaseInputs {
         variables: [("TAG".to_owned(), "1".to_owned())].into(),
         definitions: "URL=db:$TAG\n".to_owned(),

@@ -89,7 +89,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The data is still ahead of such a job, and many migration tools refuse that.
+    /// The data is level with such a job or ahead of it, and many migration tools refuse the latter.
     fn stays_skipped(&self, spec: &ServiceSpec, job: &Service) -> bool {
         self.changes_variables
             && job.is_skipped()
@@ -106,11 +106,15 @@ impl Planner<'_> {
             .service(&spec.name)
             .is_some_and(|it| it.has_completed);
         // The data lacks what a later release's job does if that never succeeded, or if the earlier job has
-        // run since, as it does after a restore.
+        // run since, as it does after the restore of a volume.
+        let lacks_changes = || {
+            self.is_ahead(target)
+                && (!target.has_succeeded() || stored.is_some_and(|it| !it.is_skipped()))
+        };
+        let history = self.state.stack_history(self.stack);
         // A snapshot has what the jobs of its own release did.
         let is_due = self.options.restore.is_none()
-            && self.is_ahead(target)
-            && (!target.has_succeeded() || stored.is_some_and(|it| !it.is_skipped()));
+            && (history.is_some_and(|it| it.is_undone(target)) || lacks_changes());
         (is_job || had_completed) && setting != Some(OnRollback::Run) && !is_due
     }
 
@@ -119,17 +123,9 @@ impl Planner<'_> {
         let Some(history) = self.state.stack_history(self.stack) else {
             return false;
         };
-        let deployment_of = |release: &Release| {
-            let mut number = release.number;
-            // A rollback is always later than its target.
-            while let Some(to) = history.release(number).and_then(|it| it.rollback_to) {
-                number = to;
-            }
-            number
-        };
         let mut releases = history.releases.iter();
         let current = releases.rfind(|it| !it.was_rolled_back && !it.is_rotation);
-        current.is_some_and(|it| deployment_of(it) < deployment_of(target))
+        current.is_some_and(|it| history.deployment_of(it) < history.deployment_of(target))
     }
 
     /// Returns why a service needs new tasks, whether or not its spec changes.

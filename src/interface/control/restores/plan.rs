@@ -95,7 +95,7 @@ RequestError::Conflict(format!("cannot encode the release: {error}"))})?,
     .await
 }
 
-/// Fits a release to its operation. It has no commit if the stack has its specs already.
+/// Fits a release to its operation. It has no commit if it is the newest one, and the stack has its specs.
 async fn own_release(
     api: &RequestContext,
     state: &State,
@@ -117,7 +117,13 @@ async fn own_release(
     // Everything is unavailable anyway.
     preview.gaps.clear();
     let is_copy = source.snapshot.is_none();
-    if preview.changes.is_empty() && !is_copy && state.active_release(&commit.stack).is_none() {
+    // Even if no spec changes, the history must show which releases the restore undoes.
+    let is_newest = state.newest_release(&commit.stack).map(|it| it.number) == preview.rollback_to;
+    if preview.changes.is_empty()
+        && is_newest
+        && !is_copy
+        && state.active_release(&commit.stack).is_none()
+    {
         return Ok((preview, None));
     }
     // The operation has stopped these tasks by the time that the release begins.

@@ -117,6 +117,9 @@ pub struct Release {
     /// Whether a job that it runs has started. From format level 6.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_started_job: bool,
+    /// Whether a restore began it: a rollback then has the data of its target too. From format level 6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_restored_data: bool,
     /// The ID of the stack snapshot that was taken just before it. From format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
@@ -213,6 +216,45 @@ impl StackHistory {
 
     pub fn release(&self, number: u64) -> Option<&Arc<Release>> {
         self.releases.iter().find(|it| it.number == number)
+    }
+
+    /// Returns the number of the deployment whose specs a release has.
+    pub fn deployment_of(&self, release: &Release) -> u64 {
+        let mut number = release.number;
+        // A rollback is always later than its target.
+        while let Some(to) = self.release(number).and_then(|it| it.rollback_to) {
+            number = to;
+        }
+        number
+    }
+
+    /// Returns the releases that the present data has been through, newest first. A restore undoes those
+    /// after its snapshot's.
+    pub fn data_lineage(&self) -> Vec<&Release> {
+        let mut lineage: Vec<&Release> = Vec::new();
+        let mut newest = u64::MAX;
+        for release in self.releases.iter().rev() {
+            if release.number > newest {
+                continue;
+            }
+            lineage.push(release);
+            if let Some(to) = release.rollback_to.filter(|_| release.has_restored_data) {
+                newest = to;
+            }
+        }
+        lineage
+    }
+
+    /// Returns whether a restore has undone a release, and no job of it or of a later deployment has run since.
+    pub fn is_undone(&self, release: &Release) -> bool {
+        let deployment = self.deployment_of(release);
+        !self.data_lineage().into_iter().any(|it| {
+            it.number == release.number
+                || it.number == deployment
+                || (it.has_started_job
+                    && it.has_succeeded()
+                    && self.deployment_of(it) >= deployment)
+        })
     }
 }
 

@@ -142,6 +142,7 @@ impl State {
             was_rolled_back: false,
             is_rotation: false,
             has_started_job: false,
+            has_restored_data: false,
             snapshot: None,
             inputs,
         })

@@ -473,6 +473,9 @@ impl State {
             }
         }
         *self = self.with_release(index, at, &commit, &mut |_, _| Ok::<_, Rejected>(()))?;
+        if let Some(begun) = self.newest_release_mut(&commit.stack) {
+            begun.has_restored_data = true;
+        }
         let active = self.active_release(&commit.stack);
         operation.release_number = active.map(|it| it.release.number);
         let members = &mut operation.members.services;
