@@ -179,6 +179,36 @@ fn going_forward_runs_the_migration_only_if_a_restore_has_undone_it() -> Result<
 }
 
 #[test]
+fn a_skipped_migration_runs_only_on_data_from_before_the_release_that_ran_it() -> Result<()> {
+    let shop = Shop::start()?;
+    let older = run(&shop.local[0], "stack snapshot create shop");
+    shop.upgrade()?;
+    shop.ok("rollback")?;
+    let newer = run(&shop.local[0], "stack snapshot create shop");
+    // As after the loss of a node, no task shows when the migration ran.
+    shop.ok("service scale --detach shop_migrate=0")?;
+    eventually("the job has no tasks", WAIT_LIMIT, || {
+        ensure!(tasks(&shop.local[0].api(), "shop_migrate")?.is_empty());
+        Ok(())
+    })?;
+    shop.ok("service scale --detach shop_migrate=1")?;
+
+    let plan = |id: &str| {
+        shop.ok(&format!(
+            "stack restore shop --id {id} --code current --dry-run"
+        ))
+    };
+    let skips = plan(&newer)?;
+    assert!(skips.contains("a rollback has skipped it"), "{skips}");
+    let repeats = plan(&older)?;
+    assert!(
+        repeats.contains("run on the data: shop_migrate"),
+        "{repeats}"
+    );
+    Ok(())
+}
+
+#[test]
 fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Result<()> {
     let shop = Shop::start()?;
     let path = shop.directory.path().join("compose.yaml");

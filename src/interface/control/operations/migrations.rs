@@ -27,7 +27,11 @@ pub fn migrations(state: &State, stack: &str, saved_at: Option<Timestamp>) -> Mi
     for job in services.filter(|it| state.is_job(it) && !it.spec.is_one_off()) {
         let name = job.name();
         let command = repeat_command(job);
-        let last_run = state.tasks_of(job.id).map(|it| it.status.applied_at).max();
+        let history = state.stack_history(stack).filter(|_| job.is_skipped());
+        // The loss of a node changes its tasks, so they count only if no release has recorded the run.
+        let last_run = history
+            .and_then(|it| it.migrated_at(name))
+            .or_else(|| state.tasks_of(job.id).map(|it| it.status.applied_at).max());
         // Its tasks may have been removed with their node.
         let has_run_since = saved_at
             .zip(last_run)

@@ -11,7 +11,7 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::selector::SelectorServiceSpec;
-use swarmr_spec::{ServiceId, ServiceSpec};
+use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 
 use super::meta::Meta;
 use super::release_progress::{ReleaseFailure, ReleaseProgress};
@@ -243,6 +243,18 @@ impl StackHistory {
             }
         }
         lineage
+    }
+
+    /// Returns when the release began that gave the present data its latest changes by a job.
+    pub fn migrated_at(&self, job: &str) -> Option<Timestamp> {
+        let runs = self.data_lineage().into_iter().filter(|release| {
+            let previous = self.releases.iter().rfind(|it| it.number < release.number);
+            let old = previous.and_then(|it| it.service(job)).map(|it| &it.spec);
+            release.has_started_job && release.service(job).is_some_and(|it| old != Some(&it.spec))
+        });
+        // A rollback may have started only another job. Of equals, this takes the oldest.
+        let latest = runs.max_by_key(|it| self.deployment_of(it))?;
+        Some(latest.meta.created_at)
     }
 
     /// Returns whether a restore has undone a release, and no job of it or of a later deployment has run since.
