@@ -209,6 +209,28 @@ fn a_skipped_migration_runs_only_on_data_from_before_the_release_that_ran_it() -
 }
 
 #[test]
+fn a_restore_leaves_the_volume_of_another_stack_alone() -> Result<()> {
+    let shop = Shop::start()?;
+    let file = json!({
+        "name": "reports",
+        "volumes": {"own": {}, "rows": {"external": true, "name": "shop_rows"}},
+        "services": {"web": {"image": "web:1", "volumes": ["own:/own", "rows:/rows"], "deploy": {"update_config": {"monitor": "100ms"}}}},
+    });
+    fs::write(shop.directory.path().join("compose.yaml"), file.to_string())?;
+    shop.ok("deploy")?;
+    eventually("the node lists the volume", WAIT_LIMIT, || {
+        ensure!(shop.ok("volume ls -q")?.contains("reports_own"));
+        Ok(())
+    })?;
+    shop.ok("stack snapshot create reports")?;
+    shop.write("shop", "later")?;
+
+    let printed = shop.ok("stack restore reports --yes")?;
+    assert!(printed.contains("belong to another stack"), "{printed}");
+    shop.expect("shop", "later", 1)
+}
+
+#[test]
 fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Result<()> {
     let shop = Shop::start()?;
     let path = shop.directory.path().join("compose.yaml");

@@ -254,6 +254,16 @@ impl Draft<'_> {
     fn note_other_data(&mut self, pairs: &BTreeMap<String, String>, kept: Vec<String>) {
         let warnings = &mut self.preview.warnings;
         warnings.extend(self.source.warnings.iter().cloned());
+        let parts = &self.source.parts;
+        let (foreign, kept): (Vec<String>, Vec<String>) = kept
+            .into_iter()
+            .partition(|it| self.source.snapshot.is_some() && parts.contains_key(it));
+        if !foreign.is_empty() {
+            warnings.push(format!(
+                "these volumes belong to another stack, so they keep their present data: {}",
+                foreign.join(", ")
+            ));
+        }
         let mut kept = Vec::from_iter(kept.into_iter().map(|name| format!("volume {name}")));
         kept.extend(self.next.stack_data(self.stack, &[]).left_out);
         if !kept.is_empty() {
@@ -262,7 +272,7 @@ impl Draft<'_> {
                 kept.join(", ")
             ));
         }
-        let saved = self.source.parts.keys();
+        let saved = parts.keys().filter(|it| !foreign.contains(*it));
         let unused = list(saved.filter(|name| pairs.values().all(|it| it != *name)));
         if !unused.is_empty() {
             warnings.push(format!(

@@ -1,6 +1,7 @@
 //! The volumes that a restore fills, each with its node.
 //!
 //! - It fills those that the stack writes to once its release is in place.
+//! - One that a service outside the stack writes to is filled only by the one stack that declares it.
 //! - In a copy, a volume gets the source's volume of the same name after the stack's prefix, or else the one
 //!   that the service of the same name mounts at the same path.
 //! - A volume stays on its node. One that has none joins those that a task mounts with it, or else goes to
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::NodeId;
 use swarmr_spec::shell::quote;
+use swarmr_state::judge::snapshot::declared_by;
 use swarmr_state::objects::release_progress::StackObject;
 use swarmr_state::objects::task::Slot;
 use swarmr_state::objects::volume::{RestoreSource, VolumeRestore};
@@ -92,9 +94,36 @@ impl<'a> Targets<'a> {
                 );
                 return Err(refused(name, problem));
             }
-            pairs.insert(name.clone(), saved);
+            if self.is_own(name)? {
+                pairs.insert(name.clone(), saved);
+            }
         }
         Ok(pairs)
+    }
+
+    /// Returns whether a volume's data is this stack's, and refuses one that is shared without an owner.
+    fn is_own(&self, name: &str) -> Result<bool, Rejected> {
+        let users = self.state.volume_users(name);
+        let mut writers = users.iter().filter(|(_, used)| used.writable);
+        let Some((outsider, _)) =
+            writers.find(|(it, _)| it.spec.original_stack() != Some(self.stack))
+        else {
+            return Ok(true);
+        };
+        let owners = users
+            .iter()
+            .filter_map(|(it, _)| declared_by(&it.spec, name));
+        let owners = BTreeSet::from_iter(owners);
+        let is_declared = owners.contains(self.stack);
+        if owners.is_empty() || (is_declared && owners.len() > 1) {
+            let problem = format!(
+                "service {} is not of this stack, and would lose what it has written. Let it mount the \
+                 volume read-only, or declare the volume without `external` in exactly one stack",
+                outsider.name()
+            );
+            return Err(refused(name, problem));
+        }
+        Ok(is_declared)
     }
 
     /// Returns `name` with the prefix of the stack `other`.

@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_spec::kubernetes::WorkloadKind;
-use swarmr_spec::mount_options::MountOption;
-use swarmr_spec::service::STACK_LABEL;
-use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use super::convergence::{Convergence, Phase, blocking_service, held_service};
+use super::snapshot::declared_by;
 use crate::command::ReleaseCommit;
 use crate::objects::task::TaskState;
 use crate::objects::volume::{
@@ -51,13 +49,7 @@ impl State {
         let users = self.volume_users(volume).into_iter();
         let present = users.map(|(service, _)| &*service.spec);
         let mut specs = pending.map(|(_, spec)| spec).chain(present);
-        specs.find_map(|spec| {
-            let mut mounts = spec.named_volumes();
-            let mount = mounts.find(|it| NamePattern::of(it, spec).matches(volume))?;
-            mount
-                .option_map(MountOption::VolumeLabels)
-                .remove(STACK_LABEL)
-        })
+        specs.find_map(|spec| declared_by(spec, volume))
     }
 
     /// Returns what runs now, and must therefore run after the work.

@@ -5,7 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::protection::DEFAULT_MAX_PAUSE;
+use swarmr_spec::service::STACK_LABEL;
+use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use crate::objects::protection::SnapshotGroup;
@@ -20,6 +23,15 @@ pub struct StackData {
     pub volumes: BTreeMap<String, NodeId>,
     /// The other volumes and the bind mounts, each as a phrase with the reason.
     pub left_out: BTreeSet<String>,
+}
+
+/// Returns the stack whose label a task of `spec` would give a volume. An external one gets none.
+pub fn declared_by(spec: &ServiceSpec, volume: &str) -> Option<String> {
+    let mut mounts = spec.named_volumes();
+    let mount = mounts.find(|it| NamePattern::of(it, spec).matches(volume))?;
+    mount
+        .option_map(MountOption::VolumeLabels)
+        .remove(STACK_LABEL)
 }
 
 impl State {
