@@ -231,6 +231,33 @@ fn a_restore_leaves_the_volume_of_another_stack_alone() -> Result<()> {
 }
 
 #[test]
+fn a_volume_that_an_undone_release_added_is_not_used_again() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.edit(2, "once:1")?;
+    let path = shop.directory.path().join("compose.yaml");
+    let mut file: serde_json::Value = serde_json::from_str(&fs::read_to_string(&path)?)?;
+    file["volumes"]["converted"] = json!({});
+    file["services"]["web"]["volumes"] = json!(["uploads:/data", "converted:/new"]);
+    fs::write(&path, file.to_string())?;
+    shop.ok("deploy")?;
+    eventually("the node lists the volume", WAIT_LIMIT, || {
+        ensure!(shop.ok("volume ls -q")?.contains("shop_converted"));
+        Ok(())
+    })?;
+
+    let printed = shop.ok("rollback --data --yes")?;
+    assert!(printed.contains("volume shop_converted"), "{printed}");
+    for line in ["deploy", "rollback --to 2"] {
+        shop.refused(line, 4, "swarmr volume rm shop_converted")?;
+    }
+    eventually("the volume is removed", WAIT_LIMIT, || {
+        shop.ok("volume rm shop_converted")
+    })?;
+    eventually("the release is accepted", WAIT_LIMIT, || shop.ok("deploy"))?;
+    shop.expect("shop", "1", 2)
+}
+
+#[test]
 fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Result<()> {
     let shop = Shop::start()?;
     let path = shop.directory.path().join("compose.yaml");

@@ -205,6 +205,7 @@ impl<'a> Planner<'a> {
         }
         self.plan_slots(&mut specs.services, false)?;
         self.plan_specs(&mut specs, &desired.logins)?;
+        self.check_undone_volumes()?;
         self.retire_shipped_files::<SecretSpec>(&secrets);
         self.retire_shipped_files::<ConfigSpec>(&configs);
         if self.options.prune {
@@ -227,6 +228,7 @@ impl<'a> Planner<'a> {
         self.target = Some(target);
         self.preview.rollback_to = Some(target.number);
         self.plan_restore(target)?;
+        self.check_undone_volumes()?;
         self.note_rotated_secrets(target);
         Ok(self.finish(ReleaseOrigin::Rollback { to: target.number }))
     }

@@ -43,6 +43,25 @@ impl Planner<'_> {
                 && old.is_some_and(|old| has_other_image(old, new))
         })
     }
+
+    /// Refuses to mount what a restore has left behind. It is not deleted then, because undoing the restore
+    /// needs it.
+    pub(super) fn check_undone_volumes(&self) -> Result<(), RequestError> {
+        let mut stale = self.state.undone_volumes(self.stack);
+        stale.retain(|name| {
+            let mut written = self.effects.iter().filter_map(|op| op.written_service());
+            written.any(|(_, spec)| spec.may_mount_volume(name))
+        });
+        if stale.is_empty() || self.options.restore.is_some() {
+            return Ok(());
+        }
+        Err(RequestError::Conflict(format!(
+            "a restore has undone the release that added these volumes, so their data does not match the rest \
+             of stack {}. Run `swarmr volume rm {}` first; `swarmr volume undelete` can bring the data back",
+            self.stack,
+            Vec::from_iter(stale).join(" ")
+        )))
+    }
 }
 
 /// Decides on the snapshot of one planned release, and takes it.

@@ -265,6 +265,12 @@ impl Draft<'_> {
             ));
         }
         let mut kept = Vec::from_iter(kept.into_iter().map(|name| format!("volume {name}")));
+        if self.source.snapshot.is_some() {
+            let present = self.state.stack_volumes(self.stack).into_keys();
+            let added =
+                present.filter(|it| !parts.contains_key(it) && !self.targets.written.contains(it));
+            kept.extend(added.map(|name| format!("volume {name}")));
+        }
         kept.extend(self.next.stack_data(self.stack, &[]).left_out);
         if !kept.is_empty() {
             warnings.push(format!(

@@ -139,6 +139,39 @@ impl State {
             .any(|it| it.has_started_job)
     }
 
+    /// Returns the existing volumes that only releases which a restore has undone have declared, and that no
+    /// service mounts.
+    pub fn undone_volumes(&self, stack: &str) -> BTreeSet<String> {
+        let mut volumes = BTreeSet::new();
+        let Some(history) = self.stack_history(stack) else {
+            return volumes;
+        };
+        let lineage = history.data_lineage();
+        let undone = history
+            .releases
+            .iter()
+            .filter(|release| lineage.iter().all(|it| it.number != release.number));
+        for service in undone.flat_map(|it| &it.services) {
+            for used in self
+                .slot_volumes(service.id, &service.spec)
+                .into_iter()
+                .flatten()
+            {
+                if used.writable && declared_by(&service.spec, &used.name).is_some() {
+                    volumes.insert(used.name);
+                }
+            }
+        }
+        volumes.retain(|name| {
+            let mut kept = lineage.iter().flat_map(|it| &it.services);
+            !kept.any(|it| it.spec.may_mount_volume(name))
+                && !self.volume_holders(name).is_empty()
+                && !self.is_network_volume(name)
+                && self.volume_users(name).is_empty()
+        });
+        volumes
+    }
+
     /// Returns the release that a snapshot of the stack belongs to: the last that has succeeded, or else the
     /// last that was not rolled back.
     pub fn serving_release(&self, stack: &str, now: Timestamp) -> Option<u64> {
