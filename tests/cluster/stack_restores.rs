@@ -258,6 +258,16 @@ fn a_volume_that_an_undone_release_added_is_not_used_again() -> Result<()> {
 }
 
 #[test]
+fn a_restore_keeps_the_image_that_a_service_update_gave_to_a_writer() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.ok("service update --detach=false --image web:2 shop_web")?;
+    shop.ok("stack snapshot create shop")?;
+    shop.write("shop", "later")?;
+    shop.ok("stack restore shop --yes")?;
+    shop.expect("shop", "1", 2)
+}
+
+#[test]
 fn extended_failed_releases_in_a_row_keep_the_snapshot_before_the_first() -> Result<()> {
     let shop = Shop::start()?;
     let path = shop.directory.path().join("compose.yaml");

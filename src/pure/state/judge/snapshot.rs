@@ -173,13 +173,23 @@ impl State {
     }
 
     /// Returns the release that a snapshot of the stack belongs to: the last that has succeeded, or else the
-    /// last that was not rolled back.
+    /// last that was not rolled back. There is none while a job, or a service that writes to a volume, has
+    /// images from outside the releases, because it may have converted the data.
     pub fn serving_release(&self, stack: &str, now: Timestamp) -> Option<u64> {
         let releases = &self.stack_history(stack)?.releases;
         let succeeded = releases
             .iter()
             .rfind(|it| self.release_outcome(it, now).status == ReleaseStatus::Succeeded);
-        let serving = succeeded.or_else(|| releases.iter().rfind(|it| !it.was_rolled_back));
-        serving.map(|it| it.number)
+        let serving = succeeded.or_else(|| releases.iter().rfind(|it| !it.was_rolled_back))?;
+        let mut writers = self
+            .stack_services(stack)
+            .filter(|it| self.is_job(it) || it.spec.named_volumes().any(|mount| !mount.read_only));
+        let has_other_code = writers.any(|service| {
+            let since = releases.iter().filter(|it| it.number >= serving.number);
+            let mut released = since.filter_map(|it| it.service(service.name()));
+            serving.service(service.name()).is_some()
+                && !released.any(|it| it.spec.images().eq(service.spec.images()))
+        });
+        (!has_other_code).then_some(serving.number)
     }
 }
