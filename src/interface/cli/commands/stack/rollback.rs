@@ -7,6 +7,7 @@ use swarmr_client::deploy::{DeployMode, Plan, RollbackError, older_secrets_warni
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
 
+use super::application::has_old_manager;
 use super::release::ReleaseCommand;
 use crate::commands::project::ProjectArgs;
 use crate::commands::{service, short_names};
@@ -72,7 +73,7 @@ struct RollbackFlags {
 }
 
 pub(super) async fn run(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
-    roll_back(context, &args.stack, &args.flags, OnMismatch::Warn).await
+    roll_back(context, &args.stack, &args.flags, OnMismatch::Warn, false).await
 }
 
 pub(crate) async fn run_in_project(
@@ -88,7 +89,8 @@ pub(crate) async fn run_in_project(
         } else {
             OnMismatch::Refuse
         };
-        return roll_back(context, &stack, flags, on_mismatch).await;
+        let keep_slots = !has_old_manager(context).await;
+        return roll_back(context, &stack, flags, on_mismatch, keep_slots).await;
     };
     let name = short_names::service(context, &args.project, name).await?;
     let progress = ProgressFlags::new(flags.detach, flags.quiet, flags.timeout);
@@ -107,6 +109,7 @@ async fn roll_back(
     stack: &str,
     args: &RollbackFlags,
     on_mismatch: OnMismatch,
+    keep_slots: bool,
 ) -> Result<(), Failure> {
     let mode = if args.dry_run {
         DeployMode::DryRun
@@ -129,6 +132,7 @@ async fn roll_back(
         stop_migrations: args.stop_migrations,
         no_snapshot: args.no_snapshot,
         restore: args.data.then(RestoreOptions::default),
+        keep_slots,
         ..ReleaseOptions::default()
     };
     let plan = async || {

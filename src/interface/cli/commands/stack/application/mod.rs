@@ -213,7 +213,7 @@ async fn stack_of(context: &Context, project: &str, environment: &str) -> Result
     ))
 }
 
-async fn has_old_manager(context: &Context) -> bool {
+pub(super) async fn has_old_manager(context: &Context) -> bool {
     let version = context.call(api::system::version()).await;
     version.is_ok_and(|it| it.platform.name.starts_with("swarmr 0.3."))
 }
