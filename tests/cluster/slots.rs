@@ -155,6 +155,56 @@ fn a_running_task_hands_over_its_data_which_then_survives_rollbacks() -> Result<
 }
 
 #[test]
+fn a_projects_rollback_takes_over_the_data_of_a_running_task() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let swarmr = |level: &str, line: &str| {
+        let db = json!({"image": "db-volume-at-rows:1", "environment": {"LEVEL": level}});
+        run_with(node, folder.path(), db, line)?.ok()
+    };
+    let rows = || -> Result<PathBuf> {
+        Ok(identities(node, node, "shop_db", 1)?[0].volumes[0].join("order"))
+    };
+    for level in ["info", "debug"] {
+        swarmr(
+            level,
+            "stack deploy --resolve-image never -c compose.yaml shop",
+        )?;
+    }
+    fs::write(rows()?, "17")?;
+    swarmr("debug", "rollback")?;
+    assert_eq!(fs::read_to_string(rows()?)?, "17");
+    Ok(())
+}
+
+#[test]
+fn no_job_runs_on_data_that_is_taken_over_without_a_snapshot() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let db = json!({"image": "db-volume-at-rows:1"});
+    let as_before = "stack deploy --resolve-image never -c compose.yaml shop";
+    run_with(node, folder.path(), db, as_before)?.ok()?;
+    let old = identities(node, node, "shop_db", 1)?.remove(0);
+    fs::write(old.volumes[0].join("order"), "17")?;
+    let job = "services: {migrate: {image: 'once:1', restart: 'no', depends_on: [db]}}";
+    fs::write(folder.path().join("job.yaml"), job)?;
+    let swarmr = |services: &str| {
+        let line = format!("{DEPLOY} -c compose.yaml -c job.yaml{services}");
+        in_project(node, folder.path(), &line)
+    };
+    assert_says(&swarmr("")?, false, "first run \"swarmr deploy db\"");
+    swarmr(" db")?.ok()?;
+    assert_says(
+        &swarmr("")?,
+        true,
+        "a snapshot of these volumes: shop_db-rows-",
+    );
+    Ok(())
+}
+
+#[test]
 fn an_anonymous_volume_that_was_written_to_can_be_undeleted() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

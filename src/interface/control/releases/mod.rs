@@ -122,6 +122,8 @@ pub struct Planner<'a> {
     effects: Vec<Op>,
     removals: Vec<StackObject>,
     adoptions: Vec<(NodeId, Adoption)>,
+    /// The services that take over files of their running containers.
+    adopting: Vec<String>,
     /// The names of old generations of the secrets and configs that get a new one.
     old_generations: BTreeMap<FileId, String>,
     /// The generations that may give way to new objects in a full quota, unless they are in use.
@@ -162,6 +164,7 @@ impl<'a> Planner<'a> {
             effects: Vec::new(),
             removals: Vec::new(),
             adoptions: Vec::new(),
+            adopting: Vec::new(),
             old_generations: BTreeMap::new(),
             evictable: BTreeSet::new(),
         }
@@ -206,6 +209,7 @@ impl<'a> Planner<'a> {
         self.plan_slots(&mut specs.services, false)?;
         self.plan_specs(&mut specs, &desired.logins)?;
         self.check_undone_volumes()?;
+        self.check_adopted_data()?;
         self.retire_shipped_files::<SecretSpec>(&secrets);
         self.retire_shipped_files::<ConfigSpec>(&configs);
         if self.options.prune {

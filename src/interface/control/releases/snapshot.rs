@@ -44,6 +44,25 @@ impl Planner<'_> {
         })
     }
 
+    /// Refuses a job beside data that the release takes over. No snapshot covers that yet, because its
+    /// container does not mount the new volume, and would not be paused.
+    pub(super) fn check_adopted_data(&self) -> Result<(), RequestError> {
+        let options = self.options;
+        let wants_snapshot =
+            !options.no_snapshot && options.imports_from.is_none() && options.restore.is_none();
+        if !self.runs_job || !wants_snapshot || self.adopting.is_empty() {
+            return Ok(());
+        }
+        let prefix = format!("{}_", self.stack);
+        let names = self.adopting.iter();
+        let names = Vec::from_iter(names.map(|it| it.strip_prefix(&prefix).unwrap_or(it)));
+        Err(RequestError::Conflict(format!(
+            "the release would run a job before a snapshot can cover the data in anonymous volumes; first run \
+             \"swarmr deploy {}\" with unchanged jobs, or add --no-snapshot",
+            names.join(" ")
+        )))
+    }
+
     /// Refuses to mount what a restore has left behind. It is not deleted then, because undoing the restore
     /// needs it.
     pub(super) fn check_undone_volumes(&self) -> Result<(), RequestError> {
@@ -138,7 +157,11 @@ impl<'a> ReleaseSnapshot<'a> {
             preview.notes.push(note);
         } else {
             match self.survey().await {
-                Survey::NoData => {}
+                Survey::NoData if left_out.is_empty() => {}
+                Survey::NoData => {
+                    let note = "the release takes no snapshot, because the volumes are empty";
+                    preview.notes.push(format!("{note}{left_out}"));
+                }
                 Survey::Possible => {
                     preview.takes_snapshot = true;
                     preview.notes.push(format!("{takes}{left_out}"));

@@ -62,6 +62,7 @@ impl Planner<'_> {
                     };
                     if !exists {
                         addition.adoptions.push((predecessor.node, adoption));
+                        addition.adopts_data |= !volume.is_empty;
                     }
                     addition.spec.mark_adopted(&at);
                 }

@@ -64,6 +64,8 @@ struct Addition {
     spec: ServiceSpec,
     volumes: Vec<ContainerPath>,
     adoptions: Vec<(NodeId, Adoption)>,
+    /// Whether one of `adoptions` has files.
+    adopts_data: bool,
     problems: Vec<String>,
 }
 
@@ -123,6 +125,9 @@ impl Planner<'_> {
                 if addition.spec.has_slot_hostname() && !kept.has_slot_hostname() {
                     hostname.get_or_insert_with(|| for_any_slot(&kept.slot_hostname()));
                 }
+                if addition.adopts_data {
+                    self.adopting.push(addition.spec.name.clone());
+                }
                 self.adoptions.extend(addition.adoptions);
                 addition.spec
             } else {
@@ -161,6 +166,7 @@ impl Planner<'_> {
             spec,
             volumes,
             adoptions: Vec::new(),
+            adopts_data: false,
             problems: Vec::new(),
         };
         let predecessors = if is_job { &[] } else { change.predecessors() };
