@@ -35,7 +35,7 @@ pub enum DeployError {
         remedy: &'static str,
     },
     #[error(
-        "releases keep their variables only once all managers run swarmr 0.4.0; until then, change them in the project, and deploy that"
+        "releases keep their variables only at format level 6; upgrade all managers and run \"swarmr update --hold-level=false\", or change them in the project and deploy that"
     )]
     NoInputs,
     #[error("timed out: {left} tasks of removed services have not stopped")]

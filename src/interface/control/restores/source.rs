@@ -474,7 +474,8 @@ fn check_level(state: &State) -> Result<(), RequestError> {
         return Ok(());
     }
     Err(RequestError::Conflict(
-        "the snapshots of stacks need format level 6; upgrade all managers, then try again"
+        "the snapshots of stacks need format level 6; upgrade all managers, and run \
+         \"swarmr update --hold-level=false\""
             .to_owned(),
     ))
 }
