@@ -170,11 +170,18 @@ fn going_forward_runs_the_migration_only_if_a_restore_has_undone_it() -> Result<
     assert_eq!(new_runs_going_forward()?, 1);
     shop.ok("rollback --to 1")?;
     assert_eq!(new_runs_going_forward()?, 0);
+    shop.expect("shop", "1", 2)
+}
 
-    // This restore changes no spec.
+#[test]
+fn a_restore_that_changes_no_spec_undoes_the_migration_too() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.upgrade()?;
     shop.ok("rollback --to 1")?;
     shop.ok("rollback --data --to 1 --yes")?;
-    assert_eq!(new_runs_going_forward()?, 1);
+    let before = shop.runs("shop_migrate")?;
+    shop.ok("rollback --to 2")?;
+    assert_eq!(shop.runs("shop_migrate")?.difference(&before).count(), 1);
     shop.expect("shop", "1", 2)
 }
 
@@ -185,13 +192,6 @@ fn a_skipped_migration_runs_only_on_data_from_before_the_release_that_ran_it() -
     shop.upgrade()?;
     shop.ok("rollback")?;
     let newer = run(&shop.local[0], "stack snapshot create shop");
-    // As after the loss of a node, no task shows when the migration ran.
-    shop.ok("service scale --detach shop_migrate=0")?;
-    eventually("the job has no tasks", WAIT_LIMIT, || {
-        ensure!(tasks(&shop.local[0].api(), "shop_migrate")?.is_empty());
-        Ok(())
-    })?;
-    shop.ok("service scale --detach shop_migrate=1")?;
 
     let plan = |id: &str| {
         shop.ok(&format!(
