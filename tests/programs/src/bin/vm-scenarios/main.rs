@@ -1,10 +1,11 @@
-//! Operational scenarios on virtual machines: reboots, power cuts, lost disks and upgrades.
+//! Operational scenarios on virtual machines: reboots, power cuts, lost disks, upgrades and snapshots.
 //!
 //! Throughout, an external client requests the published port, another client writes through the
 //! managers, and a watcher checks whether two containers ever fill one slot. A step passes if no
 //! request is lost while a healthy replica remains, no write is lost, and no task is duplicated.
 
 mod slots;
+mod snapshot;
 mod steps;
 mod testbed;
 

@@ -6,14 +6,17 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Case, Machine};
 
-use crate::testbed::Testbed;
+use crate::snapshot;
+use crate::testbed::{MACHINES, Testbed};
 
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../machines/shop.yml");
 
-pub(crate) fn steps() -> [Case<Testbed>; 5] {
+pub(crate) fn steps() -> [Case<Testbed>; 7] {
     [
         Case::new("A stack on three machines", stack).required(),
         Case::new("The next build, one machine after the other", upgrade).prerequisite(),
+        Case::new("The kernel encrypts the overlay", kernel_tunnel),
+        Case::new("A snapshot is taken and restored", snapshot::round_trip),
         Case::new("Each machine restarts", restarts),
         Case::new("The leader loses its power", power_cut),
         Case::new("A disk is lost and its machine replaced", lost_disk),
@@ -52,6 +55,20 @@ fn rolling_upgrade(testbed: &Testbed) -> Result<()> {
         testbed.ensure_no_failed_requests()?;
     }
     Ok(())
+}
+
+/// `wg show` lists only the kernel's devices: swarmr's own tunnel has no control socket.
+fn kernel_tunnel(testbed: &mut Testbed) -> Result<String> {
+    for machine in testbed.machines.iter() {
+        let peers = machine.run("wg show swr-tunnel transfer")?.ok()?;
+        let has_traffic = |peer: &&str| peer.split_whitespace().all(|column| column != "0");
+        ensure!(
+            peers.lines().filter(has_traffic).count() == MACHINES - 1,
+            "the peers of {}, with bytes received and sent: {peers}",
+            machine.name()
+        );
+    }
+    testbed.verify()
 }
 
 /// With a plain `reboot` and no drain before it, as in "Reboot a host" in docs/operations.md.

@@ -15,7 +15,7 @@ use crate::slots::SlotWatcher;
 pub(crate) const SERVICE: &str = "shop_web";
 pub(crate) const REPLICAS: usize = 3;
 const PUBLISHED: u16 = 8080;
-const MACHINES: usize = 3;
+pub(crate) const MACHINES: usize = 3;
 /// Requests per second, low enough for emulated machines.
 const RATE: u32 = 10;
 /// Response timeout, which allows for a busy emulated machine.
