@@ -534,6 +534,32 @@ fn extended_a_rollback_of_the_data_is_backed_up() -> Result<()> {
 }
 
 #[test]
+fn extended_the_backups_after_a_restored_one_are_not_the_default() -> Result<()> {
+    let shop = Shop::start()?;
+    let _offsite = Offsite::create(&shop.local[0]);
+    for volume in ["shop_rows", "shop_uploads"] {
+        shop.ok(&format!("volume update {volume} --backup {ON_REQUEST}"))?;
+        wait_for_first_backup(&shop.local, volume);
+    }
+    let back_up = || -> Result<String> {
+        shop.ok("backup run --wait-timeout 100s shop_rows shop_uploads")?;
+        let line = "stack snapshot ls --from offsite --format {{.ID}} shop";
+        let listed = run(&shop.local[0], line);
+        Ok(listed.lines().next().context("no backup")?.to_owned())
+    };
+    let older = back_up()?;
+    shop.write("shop", "2")?;
+    let newer = back_up()?;
+    shop.ok(&format!("stack restore shop --id {older} --yes"))?;
+
+    let plan = shop.ok("stack restore shop --dry-run")?;
+    assert!(plan.contains(&older), "{plan}");
+    let plan = shop.ok("stack restore shop --time 1ms --dry-run")?;
+    assert!(plan.contains(&newer), "{plan}");
+    Ok(())
+}
+
+#[test]
 fn extended_a_stack_whose_volume_is_gone_returns_from_its_backups() -> Result<()> {
     let shop = Shop::start()?;
     let manager = &shop.local[0];

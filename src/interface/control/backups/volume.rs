@@ -164,7 +164,11 @@ impl VolumeRepository {
 
     /// Returns the backup that a bound volume was restored from, unless it has been backed up since.
     /// The later ones hold data that the user has rejected.
-    fn base_backup(&self, state: &State, eligible: &[StoredBackup]) -> Option<StoredBackup> {
+    pub(crate) fn base_backup(
+        &self,
+        state: &State,
+        eligible: &[StoredBackup],
+    ) -> Option<StoredBackup> {
         let record = state.protection(&self.access.volume)?;
         let base = record.base_backup()?;
         // A restored state does not know of the run that stored it.

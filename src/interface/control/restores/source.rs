@@ -341,8 +341,7 @@ async fn select(
         Err(error) => return Err(error),
     };
     if selector == Selector::Newest(None) {
-        stored
-            .retain(|it| !(it.backups.keys()).any(|name| state.is_discarded_backup(name, it.time)));
+        stored.retain(|it| !it.is_discarded);
     }
     let mut sources = Vec::from_iter(stored.iter().map(|it| Source::stored(stack, it)));
     sources.extend(kept);

@@ -27,6 +27,8 @@ pub struct StoredSnapshot {
     pub release: Option<u64>,
     /// See [`State::is_mid_release`].
     pub is_mid_release: bool,
+    /// Whether any of its backups has writes that a restore has discarded.
+    pub is_discarded: bool,
     /// restic's ID of each volume's backup.
     pub backups: BTreeMap<String, String>,
     /// The destinations of the volumes that are not in `destination`.
@@ -41,8 +43,15 @@ impl StoredSnapshot {
     }
 }
 
-/// The backups of a volume, each with its destination, oldest first.
-type Listing = Vec<(String, StoredBackup)>;
+/// One backup of a volume.
+struct Part {
+    destination: String,
+    backup: StoredBackup,
+    is_discarded: bool,
+}
+
+/// The backups of a volume, oldest first.
+type Listing = Vec<Part>;
 /// By volume.
 type Listings = BTreeMap<String, Listing>;
 
@@ -94,7 +103,7 @@ async fn read_members<F: Future<Output = Result<Listing, RequestError>>>(
             .await?;
         listings.extend(unread.into_iter().zip(found));
         let backups = listings.values().flatten();
-        let snapshots = backups.filter_map(|(_, it)| snapshot_of(it, stack));
+        let snapshots = backups.filter_map(|it| snapshot_of(&it.backup, stack));
         let members = snapshots.flat_map(|it| &it.volumes);
         unread = members
             .filter(|it| !listings.contains_key(*it))
@@ -114,9 +123,17 @@ async fn read_volume(
     for destination in places(state, &volume, requested) {
         api.check_policy(|it| it.change_volume(&volume)).await?;
         let repository = read_repository(api, state, &volume, &destination).await?;
-        let eligible = repository.eligible(state, None).into_iter();
-        let eligible = eligible.filter(|it| !it.is_bind_mount);
-        found.extend(eligible.map(|backup| (destination.clone(), backup)));
+        let eligible = repository.eligible(state, None);
+        let base = repository.base_backup(state, &eligible);
+        for backup in eligible.into_iter().filter(|it| !it.is_bind_mount) {
+            let is_discarded = state.is_discarded_backup(&volume, backup.time)
+                || base.as_ref().is_some_and(|it| it.order < backup.order);
+            found.push(Part {
+                destination: destination.clone(),
+                backup,
+                is_discarded,
+            });
+        }
     }
     Ok(found)
 }
@@ -150,8 +167,8 @@ enum Key<'a> {
     },
 }
 
-/// The destination and the backup of each volume of one snapshot.
-type Parts<'a> = BTreeMap<&'a String, &'a (String, StoredBackup)>;
+/// The backup of each volume of one snapshot.
+type Parts<'a> = BTreeMap<&'a String, &'a Part>;
 
 fn assemble(
     stack: &str,
@@ -160,12 +177,12 @@ fn assemble(
 ) -> Vec<StoredSnapshot> {
     let mut groups: BTreeMap<Key<'_>, Parts<'_>> = BTreeMap::new();
     // From then on, a backup without a stack is of a volume that its snapshots leave out.
-    let all = listings.values().flatten().map(|(_, backup)| backup);
+    let all = listings.values().flatten().map(|it| &it.backup);
     let tagged = all.filter(|it| it.stack.is_some());
     let first_tagged = tagged.map(|it| it.order).min().unwrap_or(i64::MAX);
     for (volume, listing) in listings {
         for part in listing {
-            let backup = &part.1;
+            let backup = &part.backup;
             let key = match (snapshot_of(backup, stack), &backup.position) {
                 (Some(snapshot), _) if !snapshot.is_partial => Key::Snapshot(&snapshot.id),
                 (None, Some(position)) if backup.order < first_tagged && position.run > 0 => {
@@ -188,10 +205,14 @@ fn assemble(
 }
 
 fn is_complete(parts: &Parts<'_>) -> bool {
-    parts.values().all(|(_, backup)| {
+    parts.values().all(|Part { backup, .. }| {
         let members = backup.snapshot.iter().flat_map(|it| &it.volumes);
         let mut required = members.chain(backup.companions.iter().flatten());
-        required.all(|name| parts.get(name).is_some_and(|it| it.1.time == backup.time))
+        required.all(|name| {
+            parts
+                .get(name)
+                .is_some_and(|it| it.backup.time == backup.time)
+        })
     })
 }
 
@@ -200,7 +221,11 @@ fn describe(
     parts: &Parts<'_>,
     is_known: &dyn Fn(ReleaseStamp) -> bool,
 ) -> Option<(i64, StoredSnapshot)> {
-    let (destination, first) = *parts.values().next()?;
+    let Part {
+        destination,
+        backup: first,
+        ..
+    } = *parts.values().next()?;
     let tagged = first.snapshot.as_ref();
     let release = tagged.and_then(|it| it.release).filter(|it| is_known(*it));
     let mut snapshot = StoredSnapshot {
@@ -212,16 +237,18 @@ fn describe(
         time: first.time,
         release: release.map(|it| it.number),
         is_mid_release: tagged.is_some_and(|it| it.is_mid_release),
+        is_discarded: parts.values().any(|it| it.is_discarded),
         ..StoredSnapshot::default()
     };
     let mut order = first.order;
-    for (&volume, (place, backup)) in parts {
+    for (&volume, part) in parts {
+        let backup = &part.backup;
         order = order.max(backup.order);
         snapshot.time = snapshot.time.max(backup.time);
         snapshot.backups.insert(volume.clone(), backup.id.clone());
-        if place != destination {
+        if part.destination != *destination {
             let others = &mut snapshot.other_destinations;
-            others.insert(volume.clone(), place.clone());
+            others.insert(volume.clone(), part.destination.clone());
         }
     }
     Some((order, snapshot))
@@ -269,10 +296,15 @@ mod tests {
         }
     }
 
+    fn at(place: &str, backups: Vec<StoredBackup>) -> Listing {
+        Vec::from_iter(backups.into_iter().map(|backup| Part {
+            destination: place.to_owned(),
+            backup,
+            is_discarded: false,
+        }))
+    }
+
     fn listings(rows: Vec<StoredBackup>, uploads: Vec<StoredBackup>) -> Listings {
-        let at = |place: &str, backups: Vec<StoredBackup>| {
-            Vec::from_iter(backups.into_iter().map(|it| (place.to_owned(), it)))
-        };
         Listings::from([
             ("rows".to_owned(), at("near", rows)),
             ("uploads".to_owned(), at("far", uploads)),
@@ -287,12 +319,12 @@ mod tests {
             tokio::task::yield_now().await;
             steps.borrow_mut().push("end".to_owned());
             let backup = tagged(&volume, 1, &["former", "rows", "uploads"]);
-            Ok(vec![("near".to_owned(), backup)])
+            Ok(at("near", vec![backup]))
         };
         let present = ["rows", "uploads"].map(str::to_owned);
         let listings = read_members("shop", present.into(), &read).await.unwrap();
-        assert_eq!(listings["former"][0].1.id, "former-1");
-        assert_eq!(listings["uploads"][0].1.id, "uploads-1");
+        assert_eq!(listings["former"][0].backup.id, "former-1");
+        assert_eq!(listings["uploads"][0].backup.id, "uploads-1");
         let steps = steps.borrow().join(", ");
         assert_eq!(
             steps,
