@@ -227,6 +227,11 @@ fn a_restore_leaves_the_volume_of_another_stack_alone() -> Result<()> {
 
     let printed = shop.ok("stack restore reports --yes")?;
     assert!(printed.contains("belong to another stack"), "{printed}");
+
+    shop.ok("stack snapshot create shop")?;
+    let plan = shop.ok("stack restore shop --dry-run")?;
+    let loss = "service reports_web is not of this stack, but also loses";
+    assert!(plan.contains(loss), "{plan}");
     shop.expect("shop", "later", 1)
 }
 

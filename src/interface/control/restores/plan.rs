@@ -238,6 +238,12 @@ impl Draft<'_> {
             list(pairs.keys())
         )];
         for name in pairs.keys() {
+            for service in self.targets.outside_writers(name) {
+                losses.push(self.api.conceal(&format!(
+                    "service {service} is not of this stack, but also loses what it has written to volume \
+                     {name} since then"
+                )));
+            }
             let replica = state.surviving_snapshot(name);
             if let Some(time) = replica.filter(|it| *it > snapshot.time) {
                 losses.push(format!(

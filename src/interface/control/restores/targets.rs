@@ -103,13 +103,10 @@ impl<'a> Targets<'a> {
 
     /// Returns whether a volume's data is this stack's, and refuses one that is shared without an owner.
     fn is_own(&self, name: &str) -> Result<bool, Rejected> {
-        let users = self.state.volume_users(name);
-        let mut writers = users.iter().filter(|(_, used)| used.writable);
-        let Some((outsider, _)) =
-            writers.find(|(it, _)| it.spec.original_stack() != Some(self.stack))
-        else {
+        let Some(outsider) = self.outside_writers(name).pop_first() else {
             return Ok(true);
         };
+        let users = self.state.volume_users(name);
         let owners = users
             .iter()
             .filter_map(|(it, _)| declared_by(&it.spec, name));
@@ -117,13 +114,20 @@ impl<'a> Targets<'a> {
         let is_declared = owners.contains(self.stack);
         if owners.is_empty() || (is_declared && owners.len() > 1) {
             let problem = format!(
-                "service {} is not of this stack, and would lose what it has written. Let it mount the \
-                 volume read-only, or declare the volume without `external` in exactly one stack",
-                outsider.name()
+                "service {outsider} is not of this stack, and would lose what it has written. Let it mount \
+                 the volume read-only, or declare the volume without `external` in exactly one stack"
             );
             return Err(refused(name, problem));
         }
         Ok(is_declared)
+    }
+
+    /// Returns the names of the services outside the stack that write to a volume.
+    pub(super) fn outside_writers(&self, name: &str) -> BTreeSet<String> {
+        let users = self.state.volume_users(name).into_iter();
+        let writers = users
+            .filter(|(it, used)| used.writable && it.spec.original_stack() != Some(self.stack));
+        writers.map(|(it, _)| it.name().to_owned()).collect()
     }
 
     /// Returns `name` with the prefix of the stack `other`.
