@@ -97,7 +97,7 @@ fn extended_a_restore_waits_for_the_image_of_its_migration() -> Result<()> {
     let hosts = cluster_with_one_manager(1)?;
     let host = &hosts[0];
     let compose = json!({"volumes": {"rows": {}}, "services": {
-        "migrate": {"build": "web", "image": "localhost/shop", "command": ["busybox", "true"]},
+        "migrate": {"build": "web", "image": "localhost/shop", "command": ["busybox", "true"], "restart": "no"},
         "web": {
             "image": IMAGE_TOOLS, "command": ["sh", "-c", "echo one >/data/row; sleep 9999"],
             "volumes": ["rows:/data"], "stop_grace_period": "0s",
@@ -120,13 +120,12 @@ fn extended_a_restore_waits_for_the_image_of_its_migration() -> Result<()> {
         remove_image(host, &image)?;
         let output = host.sh("swarmr volume restore shop_rows --from offsite --stop --force")?;
         ensure!(output.succeeded(), "{output}");
-        // The migration had no image at first.
         let states = sh(
             host,
             "swarmr service ps --format '{{.CurrentState}}' shop_migrate",
         )?;
         ensure!(
-            states.starts_with("Complete") && states.contains("Rejected"),
+            states.starts_with("Complete") && !states.contains("Rejected"),
             "{states}"
         );
         Ok(())

@@ -445,6 +445,10 @@ pub trait ImageControl: Send + Sync {
         Err(std::io::ErrorKind::Unsupported.into())
     }
 
+    /// Loads a build that no node has from a backup, or waits for the download in progress. A failure is
+    /// only logged.
+    async fn restore_image(&self, _state: &State, _reference: &str) {}
+
     /// Returns whether a node answers within seconds. A frozen one counts as ready for longer.
     async fn is_reachable(&self, _node: &Node) -> bool {
         true

@@ -182,10 +182,39 @@ impl<'a> Restorer<'a> {
                 permit.forget();
             }
         }
+        self.restore_images().await;
         self.worker.advance(OperationStep::Prepared).await?;
         self.worker.reach(OperationPhase::Working).await?;
         rendezvous.may_swap.cancel();
         Ok(())
+    }
+
+    /// Loads the builds that no node has, because a migration without restarts fails without its image.
+    async fn restore_images(&self) {
+        let control = &self.worker.api.control;
+        for reference in self.stored_images() {
+            if control.image_holders(&reference).await.is_empty() {
+                let images = control.built_images();
+                images.restore_image(&self.before, &reference).await;
+            }
+        }
+    }
+
+    /// Returns those images of the restore's stacks and release that have a backup.
+    fn stored_images(&self) -> BTreeSet<String> {
+        let mut images = BTreeSet::<String>::new();
+        for stack in &self.operation.spec.stacks {
+            for service in self.before.stack_services(stack) {
+                images.extend(service.spec.images().map(str::to_owned));
+            }
+        }
+        if let Some(commit) = self.operation.release.as_ref().and_then(|it| it.commit()) {
+            for (_, spec) in commit.written_services() {
+                images.extend(spec.images().map(str::to_owned));
+            }
+        }
+        images.retain(|it| self.before.image_backups(it).next().is_some());
+        images
     }
 
     async fn record(&self, volume: &VolumeRestore, is_replaced: bool) -> Result<(), RequestError> {

@@ -588,6 +588,12 @@ impl ImageControl for Daemon {
         archives.write(source, holders).await
     }
 
+    async fn restore_image(&self, state: &State, reference: &str) {
+        if let Ok(local_node) = self.local_node() {
+            drop(Box::pin(local_node.restore_image(state, reference)).await);
+        }
+    }
+
     async fn is_reachable(&self, node: &swarmr_state::Node) -> bool {
         match self.local_node() {
             Ok(local_node) => local_node.is_reachable(node.id, &node.addr).await,

@@ -1,25 +1,37 @@
 //! Loads a build that no node has any more from a backup destination.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 use swarmr_control::backups::{ImageError, StoredImage};
 use swarmr_spec::image;
 use swarmr_state::State;
 use swarmr_state::objects::protection::{Destination, ImageBackup};
-use tokio::sync::Semaphore;
+use tokio::sync::Mutex;
 
 use crate::node::Node;
 
-/// Each download runs restic, and puts a whole archive on the disk.
-static DOWNLOADS: Semaphore = Semaphore::const_new(2);
+/// Each download runs restic, and puts a whole archive on the disk. An image always uses the same
+/// queue, so that it is downloaded only once.
+static DOWNLOADS: [Mutex<()>; 2] = [Mutex::const_new(()), Mutex::const_new(())];
 
 impl Node {
     /// Tries each destination that has the image. Returns false if there is none.
-    pub(super) async fn restore_image(
+    pub(crate) async fn restore_image(
         &self,
         state: &State,
         reference: &str,
     ) -> anyhow::Result<bool> {
+        let backups = Vec::from_iter(state.image_backups(reference));
+        if backups.is_empty() {
+            return Ok(false);
+        }
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(reference);
+        let _turn = DOWNLOADS[hash as usize % DOWNLOADS.len()].lock().await;
+        if !self.agent.image_holders(reference).await.is_empty() {
+            return Ok(true);
+        }
         let mut result = Ok(false);
-        for (destination, backup) in Vec::from_iter(state.image_backups(reference)) {
+        for (destination, backup) in backups {
             let name = self.restored_name(state, reference, backup).await;
             let from = &destination.name;
             let Err(error) = self.load_image(destination, backup, &name).await else {
@@ -40,7 +52,6 @@ impl Node {
         backup: &ImageBackup,
         name: &str,
     ) -> anyhow::Result<()> {
-        let _permit = DOWNLOADS.acquire().await?;
         let archives = self.agent.image_archives()?;
         // The error becomes part of the node's description, which every client may read.
         let conceal = |error: ImageError| anyhow::anyhow!(destination.conceal(&error.to_string()));
