@@ -235,15 +235,18 @@ fn a_restore_leaves_the_volume_of_another_stack_alone() -> Result<()> {
     shop.expect("shop", "later", 1)
 }
 
-#[test]
-fn a_volume_that_an_undone_release_added_is_not_used_again() -> Result<()> {
-    let shop = Shop::start()?;
-    shop.edit(2, "once:1")?;
+fn declare_new_volume(shop: &Shop, definition: serde_json::Value) -> Result<()> {
     let path = shop.directory.path().join("compose.yaml");
     let mut file: serde_json::Value = serde_json::from_str(&fs::read_to_string(&path)?)?;
-    file["volumes"]["converted"] = json!({});
+    file["volumes"]["converted"] = definition;
     file["services"]["web"]["volumes"] = json!(["uploads:/data", "converted:/new"]);
-    fs::write(&path, file.to_string())?;
+    Ok(fs::write(&path, file.to_string())?)
+}
+
+fn shop_with_undone_volume() -> Result<Shop> {
+    let shop = Shop::start()?;
+    shop.edit(2, "once:1")?;
+    declare_new_volume(&shop, json!({}))?;
     shop.ok("deploy")?;
     eventually("the node lists the volume", WAIT_LIMIT, || {
         ensure!(shop.ok("volume ls -q")?.contains("shop_converted"));
@@ -252,6 +255,23 @@ fn a_volume_that_an_undone_release_added_is_not_used_again() -> Result<()> {
 
     let printed = shop.ok("rollback --data --yes")?;
     assert!(printed.contains("volume shop_converted"), "{printed}");
+    Ok(shop)
+}
+
+#[test]
+fn a_volume_that_an_undone_release_added_is_kept_if_it_is_declared_external() -> Result<()> {
+    let shop = shop_with_undone_volume()?;
+    shop.refused("deploy", 4, "`external: true`")?;
+    declare_new_volume(&shop, json!({"external": true, "name": "shop_converted"}))?;
+    shop.ok("deploy")?;
+    declare_new_volume(&shop, json!({}))?;
+    shop.ok("deploy")?;
+    shop.expect("shop", "1", 2)
+}
+
+#[test]
+fn a_volume_that_an_undone_release_added_is_not_used_again() -> Result<()> {
+    let shop = shop_with_undone_volume()?;
     for line in ["deploy", "rollback --to 2"] {
         shop.refused(line, 4, "swarmr volume rm shop_converted")?;
     }

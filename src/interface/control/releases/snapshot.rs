@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use swarmr_api_types::release_plan::{ReleaseOptions, SNAPSHOT_DEADLINE};
 use swarmr_protocol::volume::SnapshotCost;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec};
-use swarmr_state::judge::snapshot::StackData;
+use swarmr_state::judge::snapshot::{StackData, declared_by};
 use swarmr_state::objects::stack_snapshot::SnapshotCause;
 use swarmr_state::{Feature, State};
 use tokio::time::timeout;
@@ -63,20 +63,21 @@ impl Planner<'_> {
         )))
     }
 
-    /// Refuses to mount what a restore has left behind. It is not deleted then, because undoing the restore
-    /// needs it.
+    /// Refuses to declare what a restore has left behind as the stack's own. It is not deleted then, because
+    /// undoing the restore needs it.
     pub(super) fn check_undone_volumes(&self) -> Result<(), RequestError> {
         let mut stale = self.state.undone_volumes(self.stack);
         stale.retain(|name| {
             let mut written = self.effects.iter().filter_map(|op| op.written_service());
-            written.any(|(_, spec)| spec.may_mount_volume(name))
+            written.any(|(_, spec)| declared_by(spec, name).is_some())
         });
         if stale.is_empty() || self.options.restore.is_some() {
             return Ok(());
         }
         Err(RequestError::Conflict(format!(
             "a restore has undone the release that added these volumes, so their data does not match the rest \
-             of stack {}. Run `swarmr volume rm {}` first; `swarmr volume undelete` can bring the data back",
+             of stack {}. To start them empty, run `swarmr volume rm {}` first. To keep their data, deploy \
+             once with `external: true` and the volume's `name`",
             self.stack,
             Vec::from_iter(stale).join(" ")
         )))
