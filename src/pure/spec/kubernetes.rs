@@ -33,18 +33,18 @@ pub fn load_balancer_name(namespace: &str, service: &str) -> String {
     qualify(namespace, &format!("{service}.lb"))
 }
 
-/// Ends the name of a stand-in. No Service can have a dot in its name.
-const STAND_IN_SUFFIX: &str = ".missing";
+/// Ends the name of a placeholder. No Service can have a dot in its name.
+const PLACEHOLDER_SUFFIX: &str = ".missing";
 
-/// Returns the name of a Service's stand-in: the selector service without members that has the
+/// Returns the name of a Service's placeholder: the selector service without members that has the
 /// paths of Ingresses while the Service or their port is missing.
-pub fn stand_in_name(namespace: &str, service: &str) -> String {
-    qualify(namespace, &format!("{service}{STAND_IN_SUFFIX}"))
+pub fn placeholder_name(namespace: &str, service: &str) -> String {
+    qualify(namespace, &format!("{service}{PLACEHOLDER_SUFFIX}"))
 }
 
-/// Returns the name of the Service that a selector service of Kubernetes stands in for, if any.
-pub fn stands_in_for(name: &str) -> Option<&str> {
-    name.strip_suffix(STAND_IN_SUFFIX)
+/// Returns the name of the Service whose placeholder has this name, if any.
+pub fn service_of_placeholder(name: &str) -> Option<&str> {
+    name.strip_suffix(PLACEHOLDER_SUFFIX)
 }
 
 /// Writes 128 bits as a UUID. All of them are kept, so different IDs have different UIDs.

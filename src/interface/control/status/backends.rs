@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::ServiceId;
-use swarmr_spec::kubernetes::stands_in_for;
+use swarmr_spec::kubernetes::service_of_placeholder;
 use swarmr_state::State;
 use swarmr_state::assignment::AssignedRoute;
 use swarmr_state::objects::condition::FailingRoute;
@@ -60,9 +60,9 @@ fn auth_problem(state: &State, route: &AssignedRoute) -> Option<String> {
     Some(format!("route {address} refuses all requests: {why}"))
 }
 
-fn is_stand_in(state: &State, name: &str) -> bool {
+fn is_placeholder(state: &State, name: &str) -> bool {
     let selector = state.selector_service(name);
-    selector.is_some_and(|it| it.spec.kubernetes) && stands_in_for(name).is_some()
+    selector.is_some_and(|it| it.spec.kubernetes) && service_of_placeholder(name).is_some()
 }
 
 fn describe_missing_backends(state: &State, route: &AssignedRoute, report: &mut StatusReport) {
@@ -75,7 +75,7 @@ fn describe_missing_backends(state: &State, route: &AssignedRoute, report: &mut 
         }
         Some(_) => format!("swarmr service ps {name} shows why"),
         // The report has a problem for its Ingress.
-        None if is_stand_in(state, name) => return,
+        None if is_placeholder(state, name) => return,
         None => format!("check that the selector of {name} matches tasks that are ready"),
     };
     let what = format!(

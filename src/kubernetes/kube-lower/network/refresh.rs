@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
-use swarmr_spec::kubernetes::{load_balancer_name, stands_in_for};
+use swarmr_spec::kubernetes::{load_balancer_name, service_of_placeholder};
 use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_state::{ClusterVersion, Document, State};
@@ -13,7 +13,7 @@ use swarmr_state::{ClusterVersion, Document, State};
 use super::routes::Routes;
 use super::scope::{Scope, ingresses_naming};
 use super::service::{owned, put};
-use super::{certificates, endpoints, stand_in};
+use super::{certificates, endpoints, placeholder};
 use crate::Lowered;
 use crate::lowering::Lowering;
 
@@ -74,7 +74,7 @@ pub fn outdated_services_since(state: &State, settled: &State, seed: u128) -> Ve
     {
         let namespace = state.namespace_of(selector.name());
         let name = short_name(namespace, selector.name());
-        let name = stands_in_for(name).unwrap_or(name).to_owned();
+        let name = service_of_placeholder(name).unwrap_or(name).to_owned();
         namespaces
             .entry(namespace)
             .or_default()
@@ -149,6 +149,6 @@ fn refresh(state: &State, namespace: &str, scope: &Scope, seed: u128) -> Lowered
         }
         put(&mut lowering, main);
     }
-    stand_in::update_all(&mut lowering, namespace, scope, &routes);
+    placeholder::update_all(&mut lowering, namespace, scope, &routes);
     lowering.lowered
 }

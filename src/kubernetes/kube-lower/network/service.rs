@@ -20,7 +20,7 @@ use swarmr_state::{Op, SelectorService, State};
 
 use super::routes::Routes;
 use super::scope::Scope;
-use super::{endpoints, stand_in};
+use super::{endpoints, placeholder};
 use crate::json::{changes, name_of, namespace_of, port, port_ref, protocol};
 use crate::lowering::Lowering;
 use crate::{Lowered, problems};
@@ -155,7 +155,7 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     }
     check_api_service(lowering, service)?;
     report_unreachable(lowering, service)?;
-    let routes = update_stand_in(lowering).to_service(lowering, service);
+    let routes = update_placeholder(lowering).to_service(lowering, service);
     let spec = SelectorServiceSpec {
         endpoints: endpoints::of_service(lowering, service),
         ..selector_service(lowering, service, existing, routes)?
@@ -168,15 +168,15 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     Ok(())
 }
 
-/// Updates the stand-in of the Service that is written or removed, and returns the routes that
+/// Updates the placeholder of the Service that is written or removed, and returns the routes that
 /// concern that Service.
-fn update_stand_in(lowering: &mut Lowering<'_>) -> Routes {
+fn update_placeholder(lowering: &mut Lowering<'_>) -> Routes {
     let namespace = lowering.namespace.clone();
     let name = lowering.name.clone();
     let service = lowering.object;
     let scope = Scope::Services([name.clone()].into());
     let routes = Routes::of(lowering, &namespace, &scope);
-    stand_in::update(lowering, &namespace, &name, service, &routes);
+    placeholder::update(lowering, &namespace, &name, service, &routes);
     routes
 }
 
@@ -311,7 +311,7 @@ pub(crate) fn remove(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let balancer = load_balancer_name(&lowering.namespace, &lowering.name);
     delete(lowering, balancer);
     delete(lowering, qualify(&lowering.namespace, &lowering.name));
-    update_stand_in(lowering);
+    update_placeholder(lowering);
     Ok(())
 }
 
@@ -344,7 +344,7 @@ pub(super) fn update_routes(
         yield_to_routes(lowering, &service, &spec);
         put(lowering, spec);
     }
-    stand_in::update_all(lowering, namespace, scope, routes);
+    placeholder::update_all(lowering, namespace, scope, routes);
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use swarmr_kube_model::Kind;
-use swarmr_spec::kubernetes::{stand_in_name, stands_in_for};
+use swarmr_spec::kubernetes::{placeholder_name, service_of_placeholder};
 use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec};
 
@@ -16,10 +16,10 @@ use super::scope::Scope;
 use super::service::{delete, owned, put};
 use crate::lowering::Lowering;
 
-/// The port of all routes of a stand-in. It leads nowhere.
+/// The port of all routes of a placeholder. It leads nowhere.
 const PORT: u16 = 80;
 
-/// Writes or removes the stand-in of the Service `name`, which is `service` after the write.
+/// Writes or removes the placeholder of the Service `name`, which is `service` after the write.
 pub(super) fn update(
     lowering: &mut Lowering<'_>,
     namespace: &str,
@@ -28,7 +28,7 @@ pub(super) fn update(
     routes: &Routes,
 ) {
     let routes = routes.without_backend(name, service, PORT);
-    let name = stand_in_name(namespace, name);
+    let name = placeholder_name(namespace, name);
     if routes.is_empty() {
         delete(lowering, name);
     } else if let Ok(network) = lowering.network() {
@@ -48,7 +48,7 @@ pub(super) fn update(
     }
 }
 
-/// Updates the stand-ins of the Services in `scope`, none of which is written.
+/// Updates the placeholders of the Services in `scope`, none of which is written.
 pub(super) fn update_all(
     lowering: &mut Lowering<'_>,
     namespace: &str,
@@ -62,14 +62,15 @@ pub(super) fn update_all(
             names.retain(|name| in_scope.contains(*name));
             let in_scope = in_scope.iter().map(String::as_str);
             names.extend(
-                in_scope.filter(|name| owned(state, &stand_in_name(namespace, name)).is_some()),
+                in_scope.filter(|name| owned(state, &placeholder_name(namespace, name)).is_some()),
             );
         }
         Scope::All => {
             let selectors = state.selector_services_in(namespace);
             let selectors = selectors.filter(|it| it.spec.kubernetes);
-            names
-                .extend(selectors.filter_map(|it| stands_in_for(short_name(namespace, it.name()))));
+            names.extend(
+                selectors.filter_map(|it| service_of_placeholder(short_name(namespace, it.name()))),
+            );
         }
     }
     for name in names {
