@@ -133,7 +133,7 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         for service in routes.services_of(&name) {
             if lowering.find(Kind::Service, &namespace, service).is_none() {
                 lowering.notice(format!(
-                    "Service {service} does not exist, so its paths answer 503 until it is created"
+                    "Service {service} does not exist, so its paths are not served until it is created"
                 ));
             }
         }

@@ -10,6 +10,7 @@ use swarmr_kube_model::Kind;
 use swarmr_spec::kubernetes::{placeholder_name, service_of_placeholder};
 use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec};
+use swarmr_state::Feature;
 
 use super::routes::Routes;
 use super::scope::Scope;
@@ -27,6 +28,10 @@ pub(super) fn update(
     service: Option<&Value>,
     routes: &Routes,
 ) {
+    // After a rollback, the previous release would never remove it.
+    if !lowering.state.supports(Feature::IngressPlaceholders) {
+        return;
+    }
     let routes = routes.without_backend(name, service, PORT);
     let name = placeholder_name(namespace, name);
     if routes.is_empty() {

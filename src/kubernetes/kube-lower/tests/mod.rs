@@ -41,20 +41,18 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
+        Self::at_level(ClusterVersion::NEWEST)
+    }
+
+    fn at_level(level: ClusterVersion) -> Self {
         let mut cluster = Self {
             state: State::default(),
         };
         let mut init = begun_by(add_node(1, Role::Manager));
         init.address_pools = vec![DEFAULT_POOL];
         init.subnet_prefix = 20;
+        init.first_node.description.release.as_mut().unwrap().level = level;
         cluster.run(Op::InitCluster(Box::new(init)));
-        if cluster.state.level() < ClusterVersion::NEWEST {
-            cluster.run(Op::RaiseLevel(Box::new(RaiseLevel {
-                level: ClusterVersion::NEWEST,
-                seen: cluster.state.index(),
-                nodes: Vec::new(),
-            })));
-        }
         for op in bootstrap(&cluster.state, 1) {
             cluster.run(op);
         }
@@ -63,6 +61,14 @@ impl Cluster {
         }
         cluster.create(Kind::Namespace, object(SHOP, json!({})));
         cluster
+    }
+
+    fn raise_level(&mut self) {
+        self.run(Op::RaiseLevel(Box::new(RaiseLevel {
+            level: ClusterVersion::NEWEST,
+            seen: self.state.index(),
+            nodes: Vec::new(),
+        })));
     }
 
     fn try_run(&mut self, op: Op) -> Result<(), Status> {

@@ -47,6 +47,14 @@ impl Cluster {
         &self.selector(name).unwrap().spec.routes
     }
 
+    /// Does what the leader's maintenance does after the state `settled`.
+    fn refresh_since(&mut self, settled: &State) {
+        for write in crate::outdated_services_since(&self.state, settled, 1) {
+            self.commit(DocumentKey::new("", "", ""), None, write)
+                .unwrap();
+        }
+    }
+
     fn addresses(&self, name: &str) -> Vec<String> {
         self.routes(name).iter().map(HttpRoute::address).collect()
     }
@@ -394,6 +402,18 @@ fn a_helm_release_renames_its_ingress_by_creating_the_new_one_first() {
         let takeover = cluster.refusal(Kind::Ingress, below(new));
         assert_has(&takeover, &["422", "already serves"]);
     }
+}
+
+#[test]
+fn placeholders_are_written_once_the_level_rises() {
+    let mut cluster = Cluster::at_level(ClusterVersion::FIFTH);
+    cluster.create(Kind::Ingress, ingress("site", "/a", "gone", json!({})));
+    assert_eq!(cluster.selector("gone.missing"), None);
+    assert_eq!(crate::outdated_services(&cluster.state, 1), []);
+    let held = cluster.state.clone();
+    cluster.raise_level();
+    cluster.refresh_since(&held);
+    assert_eq!(cluster.addresses("gone.missing"), ["shop.test/a"]);
 }
 
 #[test]

@@ -128,6 +128,8 @@ features! {
         VolumeDeltas;
         /// A paused node gets the pods of DaemonSets.
         DaemonSetsOnPausedNodes;
+        /// The path of an Ingress stays a route while its Service or port is missing.
+        IngressPlaceholders;
     }
 
     FIFTH "swarmr 0.3.0" {
