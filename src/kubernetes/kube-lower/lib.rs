@@ -59,6 +59,8 @@ pub struct Lowered {
     pub service: Option<ServiceId>,
     /// False if the object has no document, such as a workload's pod or a Swarm service.
     pub is_stored: bool,
+    /// Whether a placeholder lacks a route because something else holds its host or the proxy's ports.
+    pub has_blocked_routes: bool,
 }
 
 /// Lowers the creation or update of a valid object in its stored version. `current` is what clients

@@ -17,13 +17,14 @@ mod tests;
 pub(crate) mod webhook;
 
 use swarmr_api_types::format::escape_controls;
+use swarmr_spec::kubernetes::service_of_placeholder;
 use swarmr_spec::redact::REDACTED;
 use swarmr_spec::validate::{
     Problem, allow_stored, validate, validate_config, validate_network, validate_network_policy,
     validate_node, validate_secret, validate_selector_service,
 };
 use swarmr_state::command::ServiceChange;
-use swarmr_state::{FindError, Op, State};
+use swarmr_state::{DocumentWrite, FindError, Op, State};
 
 /// The reason why a spec is not admitted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +59,25 @@ fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), Admiss
     } else {
         Err(AdmissionError::Invalid { kind, problems })
     }
+}
+
+/// Only a write that stores an Ingress adds paths. In any other, a placeholder takes over those that were
+/// admitted before, so the cluster's limits and settings do not refuse it.
+fn check_effects(write: &DocumentWrite, state: &State) -> Result<(), AdmissionError> {
+    const INGRESSES: &str = "ingresses.networking.k8s.io";
+    let stores_ingress = write.changes.iter().any(|change| {
+        change.key.resource == INGRESSES && change.content.as_ref().is_some_and(|it| !it.deleting)
+    });
+    write.effects.iter().try_for_each(|effect| match effect {
+        Op::WriteSelectorService { spec, .. }
+            if !stores_ingress
+                && spec.kubernetes
+                && service_of_placeholder(&spec.name).is_some() =>
+        {
+            require_none("selector service", validate_selector_service(spec))
+        }
+        _ => check(effect, state),
+    })
 }
 
 /// Validates the spec in an operation, and checks the limits. Front ends should validate earlier, to report all problems
@@ -112,7 +132,7 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
             ports::check_selector_service(spec, state)?;
             routing::check_selector_service(spec, state)
         }
-        Op::WriteDocuments(write) => write.effects.iter().try_for_each(|it| check(it, state)),
+        Op::WriteDocuments(write) => check_effects(write, state),
         Op::WriteNetworkPolicy { spec, .. } => {
             require_none("network policy", validate_network_policy(spec))
         }

@@ -13,7 +13,7 @@ pub(super) fn refresh(pass: &mut Pass<'_>, settled: Option<&State>) -> bool {
         None => outdated_services(pass.state, rand::random()),
     };
     let is_settled = outdated.is_empty();
-    for lowered in outdated {
+    for lowered in outdated.into_iter().filter(|it| !it.effects.is_empty()) {
         pass.writes.push(DocumentWrite {
             effects: lowered.effects,
             guards: lowered.guards,

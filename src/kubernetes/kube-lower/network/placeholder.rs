@@ -9,10 +9,11 @@ use serde_json::Value;
 use swarmr_kube_model::Kind;
 use swarmr_spec::kubernetes::{placeholder_name, service_of_placeholder};
 use swarmr_spec::namespace::{qualify, short_name};
+use swarmr_spec::routing::{HttpRoute, MAX_ROUTES};
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec};
 use swarmr_state::Feature;
 
-use super::routes::Routes;
+use super::routes::{Routes, addresses};
 use super::scope::Scope;
 use super::service::{delete, owned, put};
 use crate::lowering::Lowering;
@@ -32,8 +33,9 @@ pub(super) fn update(
     if !lowering.state.supports(Feature::IngressPlaceholders) {
         return;
     }
-    let routes = routes.without_backend(name, service, PORT);
+    let wanted = routes.without_backend(name, service, PORT);
     let name = placeholder_name(namespace, name);
+    let routes = writable(lowering, &name, wanted);
     if routes.is_empty() {
         delete(lowering, name);
     } else if let Ok(network) = lowering.network() {
@@ -51,6 +53,45 @@ pub(super) fn update(
         };
         put(lowering, spec);
     }
+}
+
+/// Returns those of the `wanted` routes that the placeholder `name` can have, so that it does not fail
+/// the write. The paths that the write itself adds stay, and are refused like any other route.
+fn writable(lowering: &mut Lowering<'_>, name: &str, wanted: Vec<HttpRoute>) -> Vec<HttpRoute> {
+    if wanted.is_empty() {
+        return wanted;
+    }
+    let state = lowering.state;
+    let added = added_addresses(lowering);
+    let mut routes = Vec::new();
+    for route in wanted {
+        let address = route.address();
+        if added.contains(&address) || state.admits_kubernetes_route(name, &route) {
+            routes.push(route);
+            continue;
+        }
+        lowering.lowered.has_blocked_routes = true;
+        // An earlier version of the route keeps the path closed.
+        let held = owned(state, name)
+            .and_then(|it| it.spec.routes.iter().find(|it| it.address() == address));
+        routes.extend(held.cloned());
+    }
+    if routes.len() > MAX_ROUTES && !routes.iter().any(|it| added.contains(&it.address())) {
+        routes.sort_by_key(|it| !it.is_protected());
+        routes.truncate(MAX_ROUTES);
+        routes.sort_by_key(HttpRoute::address);
+    }
+    routes
+}
+
+/// Returns the hosts and paths that the write adds to an Ingress.
+fn added_addresses(lowering: &Lowering<'_>) -> BTreeSet<String> {
+    let is_ingress = lowering.resource.kind == Kind::Ingress;
+    let Some(ingress) = lowering.object.filter(|_| is_ingress) else {
+        return BTreeSet::new();
+    };
+    let stored = lowering.stored().map(|it| addresses(&it.json()));
+    &addresses(ingress) - &stored.unwrap_or_default()
 }
 
 /// Updates the placeholders of the Services in `scope`, none of which is written.

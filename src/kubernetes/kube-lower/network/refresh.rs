@@ -39,7 +39,8 @@ impl SharedInputs {
     }
 }
 
-/// Returns one write for each namespace whose Services have outdated routes or endpoints.
+/// Returns one write for each namespace whose Services have outdated routes or endpoints. One with
+/// blocked routes may have no effects.
 pub fn outdated_services(state: &State, seed: u128) -> Vec<Lowered> {
     let kinds = [Kind::Ingress, Kind::Endpoints, Kind::EndpointSlice].into_iter();
     let documents = kinds.flat_map(|it| state.documents(it.key(), None));
@@ -47,7 +48,7 @@ pub fn outdated_services(state: &State, seed: u128) -> Vec<Lowered> {
     let writes = namespaces
         .into_iter()
         .map(|it| refresh(state, it, &Scope::All, seed));
-    writes.filter(|it| !it.effects.is_empty()).collect()
+    writes.filter(is_outdated).collect()
 }
 
 /// Like [`outdated_services`], if none was outdated in the earlier state `settled`.
@@ -86,8 +87,13 @@ pub fn outdated_services_since(state: &State, settled: &State, seed: u128) -> Ve
         .map(|(namespace, changes)| {
             refresh(state, namespace, &changes.scope(state, namespace), seed)
         })
-        .filter(|write| !write.effects.is_empty())
+        .filter(is_outdated)
         .collect()
+}
+
+/// Blocked routes count, because they can become free without a change in their namespace.
+const fn is_outdated(write: &Lowered) -> bool {
+    !write.effects.is_empty() || write.has_blocked_routes
 }
 
 /// What was written or removed in one namespace.

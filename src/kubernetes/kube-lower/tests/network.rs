@@ -417,6 +417,38 @@ fn placeholders_are_written_once_the_level_rises() {
 }
 
 #[test]
+fn a_placeholder_leaves_out_the_hosts_of_another_namespace() {
+    let mut cluster = Cluster::at_level(ClusterVersion::FIFTH);
+    for name in ["a", "b"] {
+        let path = format!("/{name}");
+        cluster.create(Kind::Ingress, ingress(name, &path, "web", json!({})));
+    }
+    let mut free = ingress("free", "/", "web", json!({}));
+    free["spec"]["rules"][0]["host"] = json!("free.test");
+    cluster.create(Kind::Ingress, free);
+    let moved = json!({"metadata": {"namespace": "default"}});
+    cluster.create(
+        Kind::Service,
+        merged(service("web", json!({})), moved.clone()),
+    );
+    cluster.create(Kind::Ingress, ingress("site", "/", "web", moved));
+    let held = cluster.state.clone();
+    cluster.raise_level();
+    cluster.refresh_since(&held);
+    assert_eq!(cluster.addresses("web.missing"), ["free.test"]);
+    assert!(crate::outdated_services(&cluster.state, 1)[0].has_blocked_routes);
+
+    let added = cluster.refusal(Kind::Ingress, ingress("c", "/c", "web", json!({})));
+    assert_has(&added, &["another namespace"]);
+    let edit = json!({"metadata": {"labels": {"a": "b"}}});
+    for name in ["free", "a", "b"] {
+        cluster.patch(Kind::Ingress, name, edit.clone());
+        cluster.delete(Kind::Ingress, name);
+    }
+    assert_eq!(crate::outdated_services(&cluster.state, 1), []);
+}
+
+#[test]
 fn a_default_backend_takes_the_remaining_requests() {
     let mut cluster = Cluster::new();
     for name in ["web", "rest"] {

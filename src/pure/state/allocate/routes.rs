@@ -135,6 +135,40 @@ impl State {
         }))
     }
 
+    /// Returns whether a write of documents can give a route to the Kubernetes selector service `name`.
+    /// The others of its namespace are no obstacle, because the same write updates them.
+    pub fn admits_kubernetes_route(&self, name: &str, route: &HttpRoute) -> bool {
+        let spec = SelectorServiceSpec {
+            name: name.to_owned(),
+            routes: vec![route.clone()],
+            ..SelectorServiceSpec::default()
+        };
+        let added = self.new_selector_routes(&spec);
+        let Some(route) = added.first() else {
+            return true;
+        };
+        let is_sibling = |other: &RouteOwner<'_>| {
+            let selector = self.selector_service(other.name);
+            other.is_selector
+                && selector.is_some_and(|it| it.spec.kubernetes)
+                && self.namespace_of(other.name) == self.namespace_of(name)
+        };
+        let others = self.routes_for_host(&route.host);
+        let has_conflict = others
+            .iter()
+            .any(|(owner, other)| !is_sibling(owner) && route_conflict(route, other).is_some());
+        let cluster = self.cluster().into_iter();
+        let mut ports = cluster.flat_map(|it| ports_of(it.spec.routing()));
+        let is_port_taken = ports.any(|port| {
+            self.selector_publishing(Protocol::Tcp, port).is_some()
+                || self.tcp_publishers(port).next().is_some()
+        });
+        !has_conflict
+            && !is_port_taken
+            && self.check_hosts(name, &added).is_ok()
+            && check_ui_host(self.ui_host(), route).is_ok()
+    }
+
     fn check_route_network(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
         if self.route_network(spec).is_some() {
             return Ok(());
