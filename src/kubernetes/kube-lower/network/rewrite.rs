@@ -45,9 +45,16 @@ impl Rewrite {
         let Some((prefix, ends)) = split(&route.path) else {
             return apply_to_literal(target?, route);
         };
+        let is_narrowed = matches_within_segment(&route.path, prefix);
         route.path = prefix.to_owned();
         route.exact = false;
-        let target = target?;
+        let refusal = (is_narrowed && route.is_protected()).then_some(Deviation::Refusal(
+            "the built-in proxy matches whole segments, so the access rules would miss a part of \
+             this pattern; write a path such as /admin(/|$)(.*), and list others such as /admin.php",
+        ));
+        let Some(target) = target else {
+            return refusal;
+        };
         match ends.iter().find_map(|end| target.strip_suffix(*end)) {
             Some(start) if start == route.path => {}
             Some("") => route.strip_prefix = true,
@@ -58,8 +65,14 @@ impl Rewrite {
                 ));
             }
         }
-        None
+        refusal
     }
+}
+
+/// Returns whether a pattern also matches paths that continue the last segment of its prefix.
+fn matches_within_segment(pattern: &str, prefix: &str) -> bool {
+    let remainder = pattern.trim_end_matches('$').strip_prefix(prefix);
+    !prefix.is_empty() && !prefix.ends_with('/') && matches!(remainder, Some("(.*)" | "/?(.*)"))
 }
 
 /// Returns the prefix of a pattern, and the ends of the targets that keep the rest of a path.

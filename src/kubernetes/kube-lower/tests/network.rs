@@ -449,6 +449,26 @@ fn a_placeholder_leaves_out_the_hosts_of_another_namespace() {
 }
 
 #[test]
+fn a_protected_pattern_that_matches_within_a_segment_is_refused() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({})));
+    let protected = |path: &str| {
+        let metadata = json!({"annotations": {
+            "nginx.ingress.kubernetes.io/use-regex": "true",
+            "nginx.ingress.kubernetes.io/allowlist-source-range": "192.0.2.0/24",
+        }});
+        ingress("site", path, "web", json!({"metadata": metadata}))
+    };
+    for path in ["/admin(.*)", "/admin/?(.*)$"] {
+        let refusal = cluster.refusal(Kind::Ingress, protected(path));
+        assert_has(&refusal, &["422", "whole segments"]);
+    }
+    for path in ["/admin(/|$)(.*)", "/admin/(.*)", "/(.*)", "/?(.*)"] {
+        cluster.create(Kind::Ingress, protected(path));
+    }
+}
+
+#[test]
 fn a_default_backend_takes_the_remaining_requests() {
     let mut cluster = Cluster::new();
     for name in ["web", "rest"] {
