@@ -59,6 +59,13 @@ pub(crate) fn treatment(key: &str, value: &str) -> Treatment {
     }
 }
 
+/// Returns whether an annotation makes its Ingress a canary.
+pub(crate) fn marks_canary(key: &str, value: &str) -> bool {
+    let mut settings = Settings::default();
+    apply_one(key, value, &mut settings);
+    settings.is_canary
+}
+
 /// What the annotations of an Ingress set.
 #[derive(Default)]
 pub(super) struct Settings {
@@ -66,6 +73,8 @@ pub(super) struct Settings {
     pub(super) route: HttpRoute,
     /// Whether each host's counterpart with or without `www.` redirects to it.
     pub(super) redirects_www: bool,
+    /// Whether the Ingress is meant for a share of another one's requests. It gets none.
+    pub(super) is_canary: bool,
     /// The namespace of the authentication service.
     pub(super) auth_namespace: Option<String>,
     pub(super) rewrite: Rewrite,
@@ -173,6 +182,7 @@ fn apply_one(key: &str, value: &str, settings: &mut Settings) -> Option<bool> {
             settings.rewrite.uses_regex = value.eq_ignore_ascii_case("true");
             Some(())
         }
+        "canary" => (value.to_ascii_lowercase().parse().ok()).map(|it| settings.is_canary = it),
         "from-to-www-redirect" => value.parse().ok().map(|it| settings.redirects_www = it),
         "limit-rps" => value.parse().ok().map(|it| limit_rate(route, it, 1)),
         "limit-rpm" => value.parse().ok().map(|it| limit_rate(route, it, 60)),

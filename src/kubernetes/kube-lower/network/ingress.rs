@@ -8,6 +8,7 @@ use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_state::{DocumentKey, State};
 
+use super::annotations::Settings;
 use super::certificates;
 use super::routes::{Routes, addresses, missing_backend};
 use super::scope::Scope;
@@ -31,6 +32,11 @@ fn is_own_class(class: &Value) -> bool {
 /// Returns whether the built-in proxy serves an Ingress.
 pub(crate) fn is_served(lowering: &mut Lowering<'_>, ingress: &Value) -> bool {
     has_own_class(ingress, |name| lowering.find(Kind::IngressClass, "", name))
+}
+
+/// Returns whether an Ingress is a canary, which has no routes.
+pub(super) fn is_canary(ingress: &Value) -> bool {
+    Settings::of(k8s::Ingress::new(ingress)).is_canary
 }
 
 fn has_own_class(ingress: &Value, find_class: impl FnOnce(&str) -> Option<Value>) -> bool {
@@ -57,7 +63,7 @@ pub fn broken_ingresses(state: &State, cluster: &State) -> Vec<(DocumentKey, Str
     documents.sort_by_key(|it| it.meta.created_at);
     for document in documents {
         let (key, ingress) = (&document.key, document.json());
-        if !has_own_class(&ingress, find_class) {
+        if !has_own_class(&ingress, find_class) || is_canary(&ingress) {
             continue;
         }
         let mut problem = missing_backend(state, &ingress);
@@ -113,7 +119,7 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     if lowering.object.is_some() {
         let name = lowering.name.clone();
         let stored = lowering.stored().map(|it| it.json());
-        let stored = stored.filter(|it| is_served(lowering, it));
+        let stored = stored.filter(|it| is_served(lowering, it) && !is_canary(it));
         let held = stored.map(|it| addresses(&it));
         let errors = routes.errors_of(&name, &held.unwrap_or_default());
         if !errors.is_empty() {

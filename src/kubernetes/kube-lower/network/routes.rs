@@ -121,7 +121,7 @@ impl Routes {
     /// The result is right only for the Services in `scope`, and for the Ingress that is written.
     pub(super) fn of(lowering: &mut Lowering<'_>, namespace: &str, scope: &Scope) -> Self {
         let mut ingresses = scope.ingresses(lowering, namespace);
-        ingresses.retain(|it| ingress::is_served(lowering, it));
+        ingresses.retain(|it| ingress::is_served(lowering, it) && !ingress::is_canary(it));
         // The oldest Ingress serves a path that several have. One that is being created comes last.
         ingresses.sort_by_cached_key(|it| {
             let key = DocumentKey::new(Kind::Ingress.key(), namespace, name_of(it));

@@ -469,6 +469,22 @@ fn a_protected_pattern_that_matches_within_a_segment_is_refused() {
 }
 
 #[test]
+fn a_canary_ingress_gets_no_requests() {
+    let mut cluster = Cluster::new();
+    for name in ["web", "next"] {
+        cluster.create(Kind::Service, service(name, json!({})));
+    }
+    let metadata = json!({"annotations": {"nginx.ingress.kubernetes.io/canary": "true"}});
+    let canary = ingress("canary", "/", "next", json!({"metadata": metadata}));
+    let warnings = cluster.create(Kind::Ingress, canary).warnings;
+    assert_has(&warnings.concat(), &["no requests"]);
+    cluster.create(Kind::Ingress, ingress("site", "/", "web", json!({})));
+    assert_eq!(cluster.addresses("web"), ["shop.test"]);
+    assert_eq!(cluster.routes("next"), []);
+    assert!(crate::broken_ingresses(&cluster.state, &cluster.state).is_empty());
+}
+
+#[test]
 fn a_default_backend_takes_the_remaining_requests() {
     let mut cluster = Cluster::new();
     for name in ["web", "rest"] {

@@ -59,6 +59,8 @@ pub(super) const TYPES: &[Type] = &[
             [those for rewrites, redirects, rate limits and authentication](routes.md#annotations-of-ingresses)"),
         note("metadata.annotations", "with `cert-manager.io/cluster-issuer`, `cert-manager.io/issuer` or `kubernetes.io/tls-acme`, swarmr \
             [obtains the certificates](routes.md#certificates-of-ingresses) until cert-manager is installed or the Secret exists"),
+        warn("metadata.annotations", Entry("`canary`", |key, it| annotations::marks_canary(key, text(it.value))),
+            "a canary Ingress gets no requests"),
         warn("metadata.annotations", Entry("other settings of ingress controllers", |key, it| has_treatment(key, it, Treatment::Ignored)),
             "the built-in proxy does not have this setting"),
         refuse("metadata.annotations", Entry("other authentication, other address limits, firewalls, snippets, middlewares and TLS settings",
