@@ -164,6 +164,7 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     if !problems.is_empty() {
         return Err(lowering.invalid(problems::by_prefix(&problems, &FIELDS)));
     }
+    check_added_ports(lowering, service, &spec)?;
     write_service_and_balancer(lowering, service, spec);
     Ok(())
 }
@@ -399,6 +400,31 @@ fn port_conflict(
         };
         Some(format!("port {port}/{protocol} is in use by {holder}"))
     })
+}
+
+/// Refuses to add a port that is in use to a working balancer, which would lose all of its ports.
+fn check_added_ports(
+    lowering: &Lowering<'_>,
+    service: &Value,
+    main: &SelectorServiceSpec,
+) -> Result<(), Status> {
+    let Some(mut added) = balancer(service, main) else {
+        return Ok(());
+    };
+    let Some(working) = owned(lowering.state, &added.name) else {
+        return Ok(());
+    };
+    let held = BTreeSet::from_iter(working.published_ports());
+    added
+        .ports
+        .retain(|it| !held.contains(&(it.protocol, it.port)));
+    match port_conflict(lowering.state, &added, main) {
+        Some(conflict) => {
+            let why = format!("{conflict}; free it first, or choose another port");
+            Err(lowering.refused("spec.ports", why))
+        }
+        None => Ok(()),
+    }
 }
 
 fn report(lowering: &mut Lowering<'_>, service: &Value, port_conflict: &str) {

@@ -485,6 +485,27 @@ fn a_canary_ingress_gets_no_requests() {
 }
 
 #[test]
+fn a_working_load_balancer_refuses_a_port_that_is_in_use() {
+    let balancer = |name: &str, ports: &[u16]| {
+        let ports = ports
+            .iter()
+            .map(|it| json!({"name": format!("p{it}"), "port": it}));
+        service(
+            name,
+            json!({"type": "LoadBalancer", "ports": Vec::from_iter(ports)}),
+        )
+    };
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, balancer("other", &[8303]));
+    cluster.create(Kind::Service, balancer("git", &[8302]));
+    let refusal = cluster.refusal(Kind::Service, balancer("git", &[8302, 8303]));
+    assert_has(&refusal, &["422", "spec.ports", "8303/tcp"]);
+    cluster.create(Kind::Service, balancer("git", &[8302, 8304]));
+    let published = &cluster.selector("git.lb").unwrap().published;
+    assert_eq!(*published, [Some(8302), Some(8304)]);
+}
+
+#[test]
 fn a_default_backend_takes_the_remaining_requests() {
     let mut cluster = Cluster::new();
     for name in ["web", "rest"] {

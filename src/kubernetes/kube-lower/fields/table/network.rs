@@ -21,7 +21,7 @@ pub(super) const TYPES: &[Type] = &[
     ]),
     fields("ServiceSpec", "allocateLoadBalancerNodePorts clusterIP clusterIPs externalName ports publishNotReadyAddresses \
         selector sessionAffinity sessionAffinityConfig", &[
-        note("type", "a `LoadBalancer` publishes its ports on every node, and lists the nodes on which none of them is in use; without such a node it is pending"),
+        note("type", "a `LoadBalancer` publishes its ports on every node, and lists the nodes on which none of them is in use; without such a node it is pending. Adding a taken port to a working one is refused"),
         warn("externalTrafficPolicy", Is(&["Local"]), "connections are balanced across the pods of all nodes, which see the client's address with either policy"),
         warn("internalTrafficPolicy", Is(&["Local"]), ANY_NODE),
         warn("trafficDistribution", Set, ANY_NODE),
