@@ -79,6 +79,16 @@ fn a_server_that_stops_first_is_compared_with_its_predecessor() -> Result<()> {
 
 #[test]
 fn a_release_that_supersedes_another_is_compared_with_what_served_before_both() -> Result<()> {
+    supersede_with_errors("web:1", 8, "web:1")
+}
+
+#[test]
+fn a_route_that_never_worked_does_not_fail_a_release_that_supersedes_another() -> Result<()> {
+    supersede_with_errors("answers-500:0", 0, "answers-500:2")
+}
+
+/// Follows `first` with two releases that answer with 500, of which the second supersedes the other.
+fn supersede_with_errors(first: &str, code: i32, survivor: &str) -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let folder = tempfile::tempdir()?;
@@ -88,7 +98,7 @@ fn a_release_that_supersedes_another_is_compared_with_what_served_before_both() 
         web
     };
     let line = "deploy --resolve-image never";
-    deploy(node, folder.path(), stopping_first("web:1"), "100ms")?.ok()?;
+    deploy(node, folder.path(), stopping_first(first), "100ms")?.ok()?;
     write(folder.path(), stopping_first("answers-500:1"), "10m")?;
     in_project(node, folder.path(), &format!("{line} --detach"))?.ok()?;
     eventually("no task from before is left", WAIT_LIMIT, || {
@@ -97,10 +107,10 @@ fn a_release_that_supersedes_another_is_compared_with_what_served_before_both() 
         Ok(())
     })?;
     write(folder.path(), stopping_first("answers-500:2"), "100ms")?;
-    let failed = in_project(node, folder.path(), &format!("{line} --supersede"))?;
-    assert_eq!(failed.code, Some(8), "{failed}");
+    let output = in_project(node, folder.path(), &format!("{line} --supersede"))?;
+    assert_eq!(output.code, Some(code), "{output}");
     let images = Vec::from_iter(tasks(node)?.into_iter().map(|(_, image)| image));
-    assert_eq!(images, ["web:1"]);
+    assert_eq!(images, [survivor]);
     Ok(())
 }
 

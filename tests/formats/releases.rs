@@ -174,6 +174,12 @@ fn release_progress_formats_are_compatible_with_releases() {
             stops_task: true,
             skipped: None,
         }),
+        ReleaseStep::RecordRoutes {
+            stack: "shop".to_owned(),
+            index: 9,
+            service: WEB,
+            results: [("shop.test".to_owned(), true)].into(),
+        },
     ];
     check_all_variants(
         &mut group,
@@ -233,6 +239,7 @@ fn release_progress_formats_are_compatible_with_releases() {
         removals,
         undo,
         baseline: Baseline::default(),
+        route_results: [].into(),
     };
     let release = Release {
         number: 2,
@@ -290,6 +297,11 @@ fn release_progress_formats_are_compatible_with_releases() {
         broken: [WEB].into(),
     };
     check_sample(&mut group, "Baseline", &baseline);
+    let with_routes = ReleaseProgress {
+        route_results: [(WEB, [("shop.test".to_owned(), false)].into())].into(),
+        ..ReleaseProgress::default()
+    };
+    check_sample(&mut group, "ReleaseProgress-routes", &with_routes);
     let succeeded = ReleaseVerdict::Succeeded {
         completed: [WEB].into(),
         message: "service shop_worker has exited with 0".to_owned(),

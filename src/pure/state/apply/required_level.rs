@@ -276,6 +276,7 @@ impl ReleaseStep {
                 verdict: ReleaseVerdict::Converged | ReleaseVerdict::Failed { skipped: None, .. },
                 ..
             } => oldest,
+            Self::RecordRoutes { .. } => Feature::RouteResults.level(),
             Self::Commit(_) | Self::Finish { .. } => Feature::ServiceKinds.level(),
         }
     }

@@ -79,7 +79,9 @@ impl Subject {
             ReleaseStep::CommitStaged {
                 stack, is_rollback, ..
             } => (stack, *is_rollback),
-            ReleaseStep::Stage { .. } | ReleaseStep::Finish { .. } => {
+            ReleaseStep::Stage { .. }
+            | ReleaseStep::Finish { .. }
+            | ReleaseStep::RecordRoutes { .. } => {
                 return Self::new("manage", &"", "");
             }
         };

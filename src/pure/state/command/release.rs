@@ -10,7 +10,7 @@ use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec};
 use super::{Op, ServiceChange};
 use crate::encoding::codec::{self, EncodeError};
 use crate::objects::release::ReleaseOrigin;
-use crate::objects::release_progress::{Baseline, ReleaseFailure, StackObject};
+use crate::objects::release_progress::{Baseline, ReleaseFailure, RouteResults, StackObject};
 use crate::objects::volume::OperationRelease;
 
 /// The content of [`Op::AdvanceRelease`].
@@ -34,6 +34,13 @@ pub enum ReleaseStep {
         stack: String,
         index: u64,
         verdict: ReleaseVerdict,
+    },
+    /// How a server answered before the deployment that began at log index `index`. From format level 6.
+    RecordRoutes {
+        stack: String,
+        index: u64,
+        service: ServiceId,
+        results: RouteResults,
     },
 }
 

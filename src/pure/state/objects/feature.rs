@@ -130,6 +130,8 @@ features! {
         DaemonSetsOnPausedNodes;
         /// The path of an Ingress stays a route while its Service or port is missing.
         IngressPlaceholders;
+        /// A release records which routes worked before it.
+        RouteResults;
     }
 
     FIFTH "swarmr 0.3.0" {

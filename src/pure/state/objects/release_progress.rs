@@ -41,7 +41,13 @@ pub struct ReleaseProgress {
     pub undo: UndoLog,
     #[serde(skip_serializing_if = "is_default")]
     pub baseline: Baseline,
+    /// How the servers answered before this release and those that it has superseded. From format level 6.
+    #[serde(skip_serializing_if = "is_default")]
+    pub route_results: BTreeMap<ServiceId, RouteResults>,
 }
+
+/// Whether each route of a server has answered without a 5xx status, by its address.
+pub type RouteResults = BTreeMap<String, bool>;
 
 impl ReleaseProgress {
     /// Returns whether a task that this release has started may exit with 0 at once and stay finished.

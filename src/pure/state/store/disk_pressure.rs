@@ -97,7 +97,10 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
 },
             Self::Conditional { op, .. } => op.takes_room(),
             Self::ChangeRelease(change) => !change.is_maintenance(),
-            Self::AdvanceRelease(step) => !matches!(**step, ReleaseStep::Finish { .. }),
+            Self::AdvanceRelease(step) => !matches!(
+                **step,
+                ReleaseStep::Finish { .. } | ReleaseStep::RecordRoutes { .. }
+            ),
             // What can be stopped must be able to start again, for example after a backup.
             Self::SteerService { steer, .. } => !matches!(
                 steer,

@@ -11,7 +11,7 @@
 //! | `exits` | The tasks of the changed services still run |
 //!
 //! Each check has a deadline, after which a node that has not answered counts as having confirmed.
-//! Their progress is not replicated, so a new leader begins them again.
+//! Their progress is not replicated, so a new leader begins them again. Only the old tasks' responses are.
 
 mod exits;
 mod ports;

@@ -4,9 +4,9 @@
 //! worked are then requested from a new task until it answers, and `traffic` compares the requests of real
 //! clients.
 //!
-//! An old task is one with the spec that a rollback would return to. A new leader, or a release that
-//! supersedes another, may find none left. All routes of a server that was running then count as having
-//! worked. One that was not running has nothing to be compared with, and is not checked.
+//! An old task is one with the spec that a rollback would return to. Its results are stored with the release,
+//! because a new leader, or a release that supersedes this one, may find none left. A server with neither
+//! has nothing to be compared with, and is not checked.
 //!
 //! Errors are normal while an application warms up, or a backend of it is replaced. They fail the release
 //! only at two points:
@@ -24,8 +24,9 @@ use swarmr_plan::{MAX_PROBATION, ReleaseFault, RequestCounts};
 use swarmr_protocol::release::{RESPONSE_TIMEOUT, ReleaseFacts, ReleaseQuery, RouteRequest};
 use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute};
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
-use swarmr_state::objects::release_progress::ReleaseProgress;
-use swarmr_state::{Service, State, Task};
+use swarmr_state::command::ReleaseStep;
+use swarmr_state::objects::release_progress::{ReleaseProgress, RouteResults};
+use swarmr_state::{Feature, Service, State, Task};
 use tokio::time::Instant;
 
 use super::supervisor::Supervisor;
@@ -198,25 +199,30 @@ impl Server {
             None => None,
         };
         server.versions = previous.map(|it| (it.spec_version, service.spec_version));
-        let Some(task) = server.oldest_task(state, Generation::Old) else {
-            let is_idle = state.tasks_of(service.id).any(|task| task.is_paused());
-            server.routes = pair_routes(&previous?.spec.routes(), service.spec.routes());
-            let has_worked = progress.baseline.running.contains(&service.id) && !is_idle;
-            return (has_worked && !server.routes.is_empty()).then_some(server);
+        let recorded = progress.route_results.get(&service.id);
+        let old_task = server.oldest_task(state, Generation::Old);
+        let old_routes = match (old_task, previous) {
+            (Some(task), _) => service.spec_at(task.spec_version)?.routes(),
+            (None, _) if recorded.is_none() => return None,
+            (None, Some(previous)) => previous.spec.routes(),
+            (None, None) => service.spec.routes(),
         };
-        let old_spec = service.spec_at(task.spec_version)?;
-        if !old_spec.has_routes() {
+        if old_routes.is_empty() {
             return None;
         }
-        server.traffic.reported_share = reported_error_share(state, service.id);
-        let routes = pair_routes(&old_spec.routes(), service.spec.routes());
-        let old_routes = Vec::from_iter(routes.iter().map(|route| &route.old));
-        let responses = request_all(supervisor, task, old_routes).await;
-        for (route, response) in routes.into_iter().zip(responses) {
-            match response {
-                Response::Good => server.routes.push(route),
-                Response::Bad(_) => server.traffic.had_failing_route = true,
-                Response::Unknown => {}
+        let routes = pair_routes(&old_routes, service.spec.routes());
+        let mut results = recorded.cloned().unwrap_or_default();
+        if let Some(task) = old_task {
+            server.traffic.reported_share = reported_error_share(state, service.id);
+            let mut unknown = Vec::from_iter(routes.iter().map(|route| &route.old));
+            unknown.retain(|route| !results.contains_key(&route.address()));
+            results.extend(record_results(supervisor, task, unknown).await);
+        }
+        for route in routes {
+            match results.get(&route.old.address()) {
+                Some(true) => server.routes.push(route),
+                Some(false) => server.traffic.had_failing_route = true,
+                None => {}
             }
         }
         Some(server)
@@ -363,6 +369,34 @@ impl Server {
             detail: format!("{problem}; {REMEDY}"),
         }
     }
+}
+
+/// Requests routes from an old task, and stores the results with the release.
+async fn record_results(
+    supervisor: &Supervisor,
+    task: &Task,
+    routes: Vec<&HttpRoute>,
+) -> RouteResults {
+    let responses = request_all(supervisor, task, routes.clone()).await;
+    let mut results = RouteResults::new();
+    for (route, response) in routes.into_iter().zip(responses) {
+        if response != Response::Unknown {
+            results.insert(route.address(), response == Response::Good);
+        }
+    }
+    let can_store = supervisor.store.state().supports(Feature::RouteResults);
+    if can_store && !results.is_empty() {
+        let step = ReleaseStep::RecordRoutes {
+            stack: supervisor.key.stack.clone(),
+            index: supervisor.key.index,
+            service: task.service,
+            results: results.clone(),
+        };
+        if let Err(error) = supervisor.store.propose_local(step.into()).await {
+            tracing::warn!(%error, "cannot record which routes worked before a release");
+        }
+    }
+    results
 }
 
 /// Returns the highest share of errors that a node reports for one of the service's routes.

@@ -54,6 +54,21 @@ impl State {
                 }
                 return Ok(Reply::Done);
             }
+            ReleaseStep::RecordRoutes {
+                stack,
+                index: began,
+                service,
+                results,
+            } => {
+                if let Some(release) = self.newest_release_mut(&stack)
+                    && let Some(progress) = &mut release.progress
+                    && progress.index == began
+                {
+                    let recorded = &mut Arc::make_mut(progress).route_results;
+                    recorded.entry(service).or_default().extend(results);
+                }
+                return Ok(Reply::Done);
+            }
         };
         self.check_stack_unchanged(&commit)?;
         let mut next = self.with_release(index, at, &commit, &mut |_, _| Ok::<_, Rejected>(()))?;
@@ -208,6 +223,9 @@ impl State {
             removals: commit.removals.clone(),
             undo,
             baseline,
+            route_results: superseded
+                .map(|it| it.route_results.clone())
+                .unwrap_or_default(),
         }
     }
 

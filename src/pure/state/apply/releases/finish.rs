@@ -105,10 +105,12 @@ impl State {
             *self = next;
         }
         match (self.newest_release_mut(stack), rollback) {
-            (Some(release), Ok(progress)) => {
+            (Some(release), Ok(remaining)) => {
                 release.progress = Some(Arc::new(ReleaseProgress {
                     stack: stack.to_owned(),
-                    ..progress
+                    // A release that supersedes the rollback may find no old task to ask.
+                    route_results: progress.route_results.clone(),
+                    ..remaining
                 }))
             }
             (Some(release), Err(why)) => note_rollback_failure(release, &why.to_string()),
