@@ -23,13 +23,13 @@ pub struct Location {
     pub path: String,
 }
 
-/// Judges the result of [`status`]. A redirect to another host passes the check.
+/// Follows redirects only to the location's IP address, as the kubelet does. Any other passes the check.
 pub async fn check<Connecting: Future<Output = Result<Pipe, String>>>(
     location: Location,
     headers: &BTreeMap<String, String>,
     connect: impl Fn(u16) -> Connecting,
 ) -> Result<(), String> {
-    let status = status(location, headers, connect).await?;
+    let status = follow(location, headers, None, connect).await?;
     if (200..400).contains(&status.as_u16()) {
         Ok(())
     } else {
@@ -37,33 +37,52 @@ pub async fn check<Connecting: Future<Output = Result<Pipe, String>>>(
     }
 }
 
-/// Requests `location` over a connection that `connect` opens to the given port. Follows redirects
-/// to the same host. An empty `Accept` or `User-Agent` among the `headers` removes that header.
+/// Like [`check`], but returns the status, and also follows redirects to the `host` among the `headers`.
 pub async fn status<Connecting: Future<Output = Result<Pipe, String>>>(
+    location: Location,
+    headers: &BTreeMap<String, String>,
+    connect: impl Fn(u16) -> Connecting,
+) -> Result<StatusCode, String> {
+    let host = headers.get("host").map(String::as_str);
+    follow(location, headers, host, connect).await
+}
+
+/// Requests `location` over a connection that `connect` opens to the given port. `host` is its public
+/// name. An empty `Accept` or `User-Agent` among the `headers` removes that header.
+async fn follow<Connecting: Future<Output = Result<Pipe, String>>>(
     mut location: Location,
     headers: &BTreeMap<String, String>,
+    host: Option<&str>,
     connect: impl Fn(u16) -> Connecting,
 ) -> Result<StatusCode, String> {
     if !location.path.starts_with('/') {
         location.path.insert(0, '/');
     }
+    let mut public_redirect = None;
     for _ in 0..=REDIRECTS_MAX {
         let stream = connect(location.address.port()).await?;
         let response = get(stream, &location, headers).await;
         let response = response.map_err(|error| error.to_string())?;
         let target = response.headers.get(LOCATION);
         let target = target.filter(|_| response.status.is_redirection());
-        match target.and_then(|target| location.redirected(target.to_str().ok()?)) {
-            Some(next) => location = next,
-            None => return Ok(response.status),
+        let Some(target) = target.and_then(|target| target.to_str().ok()) else {
+            return Ok(response.status);
+        };
+        if let Some(next) = location.redirected(target) {
+            location = next;
+        } else if let Some(path) = host.and_then(|host| location.path_on(host, target)) {
+            location.path = path;
+            public_redirect = Some(response.status);
+        } else {
+            return Ok(response.status);
         }
     }
-    Err(format!("more than {REDIRECTS_MAX} redirects"))
+    // A client may leave such a loop, because the proxy gives it HTTPS or another service.
+    public_redirect.ok_or_else(|| format!("more than {REDIRECTS_MAX} redirects"))
 }
 
 impl Location {
-    /// Resolves a redirect's target. Returns `None` if it is on another host.
-    pub(super) fn redirected(&self, target: &str) -> Option<Self> {
+    fn resolve(&self, target: &str) -> Option<Uri> {
         let target = target.split('#').next()?;
         let scheme = if self.tls { "https" } else { "http" };
         let origin = format!("{scheme}://{}", self.address);
@@ -75,7 +94,23 @@ impl Location {
             [] | [b'?', ..] => format!("{origin}{path}{target}"),
             _ => format!("{origin}{}/{target}", path.rsplit_once('/')?.0),
         };
-        let url: Uri = absolute.parse().ok()?;
+        absolute.parse().ok()
+    }
+
+    /// Returns the path and the query of a redirect's target, if it is on `host`.
+    fn path_on(&self, host: &str, target: &str) -> Option<String> {
+        let url = self.resolve(target)?;
+        let name = match url.port_u16() {
+            Some(80 | 443) => url.host()?,
+            _ => url.authority()?.as_str(),
+        };
+        let path = url.path_and_query()?.to_string();
+        name.eq_ignore_ascii_case(host).then_some(path)
+    }
+
+    /// Resolves a redirect's target. Returns `None` if it is on another host.
+    pub(super) fn redirected(&self, target: &str) -> Option<Self> {
+        let url = self.resolve(target)?;
         let (tls, port) = match url.scheme_str()? {
             "http" => (false, 80),
             "https" => (true, 443),

@@ -30,6 +30,8 @@ async fn respond(request: Request<Incoming>) -> Result<Response<String>, hyper::
         "/to-broken" => redirect("/500"),
         "/away" => redirect("http://other.test/500"),
         "/loop" => redirect("loop"),
+        "/login" => redirect("https://App.test/500"),
+        "/secure" => redirect("https://app.test/secure"),
         "/named" if request.headers()["host"] == "app.test" => Response::builder(),
         "/plain" if !request.headers().contains_key("accept") => Response::builder(),
         path => Response::builder().status(path[1..].parse().unwrap_or(404)),
@@ -100,6 +102,27 @@ async fn http_passes_from_200_to_399_after_local_redirects() {
     let named = get(location("/named", false), &[("Host", "app.test")]);
     assert_eq!(named.await, Ok(()));
     assert_eq!(get(location("/200", true), &[]).await, Ok(()));
+}
+
+#[tokio::test]
+async fn only_a_route_follows_redirects_to_its_host() {
+    let headers = BTreeMap::from([("host".to_owned(), "app.test".to_owned())]);
+    let connect = |port: u16| async move {
+        assert_eq!(port, 8080);
+        let (client, server) = tokio::io::duplex(1 << 16);
+        tokio::spawn(async move {
+            let builder = http1::Builder::new();
+            let serving = builder.serve_connection(TokioIo::new(server), service_fn(respond));
+            serving.await
+        });
+        Ok(Box::new(client) as Pipe)
+    };
+    for (path, expected) in [("/login", 500), ("/away", 302), ("/secure", 302)] {
+        let status = http::status(location(path, false), &headers, connect).await;
+        assert_eq!(status.unwrap().as_u16(), expected, "{path}");
+    }
+    let probe = get(location("/login", false), &[("host", "app.test")]);
+    assert_eq!(probe.await, Ok(()));
 }
 
 #[test]
