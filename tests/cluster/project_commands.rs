@@ -22,6 +22,33 @@ pub(crate) fn in_project(node: &LocalNode, folder: &Path, line: &str) -> Result<
 }
 
 #[test]
+fn a_file_of_the_current_release_is_left_out_only_on_request() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let deploy = |files: &str| {
+        let line = format!("deploy --resolve-image never{files}");
+        in_project(&local[0], folder.path(), &line)
+    };
+    let web = json!({"image": "web:1", "deploy": {"update_config": {"monitor": "100ms"}}});
+    let file = json!({"name": "shop", "services": {"web": web}});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    fs::write(
+        folder.path().join("more.yaml"),
+        "services: {web: {tty: true}}",
+    )?;
+    let both = " -c compose.yaml -c more.yaml";
+    deploy(both)?.ok()?;
+    let refused = deploy("")?;
+    assert!(
+        refused.code == Some(5) && refused.stderr.contains(both.trim()),
+        "{refused}"
+    );
+    deploy(" -c compose.yaml")?.ok()?;
+    deploy("")?.ok()?;
+    Ok(())
+}
+
+#[test]
 fn short_names_stay_in_their_environment() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

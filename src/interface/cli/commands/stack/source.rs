@@ -7,6 +7,7 @@ use clap::Args;
 use swarmr_compose::application::LocalPaths;
 use swarmr_compose::{Content, Files, Folder, Outcome, Request, Stack, Variables, summarize};
 use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::shell::quote;
 
 use super::application::local_paths;
 use crate::connect::context::Context;
@@ -95,6 +96,19 @@ impl SourceFlags {
             ));
         }
         Ok(source)
+    }
+
+    /// Returns the flags as they are typed, each after a space.
+    pub(super) fn as_arguments(&self) -> String {
+        let mut words = Vec::new();
+        for (flag, values) in [
+            (" -c ", &self.compose_file),
+            (" --env-file ", &self.env_file),
+            (" --profile ", &self.profile),
+        ] {
+            words.extend(values.iter().map(|value| format!("{flag}{}", quote(value))));
+        }
+        words.concat()
     }
 
     pub(super) fn has_compose_file(&self) -> Result<bool, Failure> {

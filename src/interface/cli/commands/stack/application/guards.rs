@@ -1,13 +1,16 @@
 //! Refuses deployments that are valid, but most likely mistakes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
 
-use swarmr_compose::application::{outline, route_addresses};
+use swarmr_compose::application::{GENERATED_FILE, outline, route_addresses};
 use swarmr_compose::lost_variables;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::shell::quote;
 
 use super::specs;
 use crate::commands::project::PRODUCTION;
@@ -23,6 +26,67 @@ pub(crate) async fn last_source(context: &Context, stack: &str) -> Result<Releas
     };
     let release = client.stack_release(stack, newest.release).await?;
     Ok(release.source.unwrap_or_default())
+}
+
+/// Refuses to leave out a Compose file of the current release, unless the user has chosen the files.
+pub(super) async fn check_compose_files(
+    context: &Context,
+    stack: &str,
+    source: &Source,
+    next: &ReleaseSource,
+) -> Result<(), Failure> {
+    let Some(default) = &source.default_file else {
+        return Ok(());
+    };
+    let client = &context.client;
+    let releases = client.stack_releases(stack).await?;
+    let Some(current) = releases.iter().find(|it| it.rollback.is_none()) else {
+        return Ok(());
+    };
+    let current = client.stack_release(stack, current.release).await?;
+    let project = Path::new(default).parent().unwrap_or(Path::new(""));
+    let used = remaining_files(&current.source.unwrap_or_default(), project);
+    let included = next.files.iter().map(|file| &file.path);
+    let loaded = source.request.files.iter().chain(included);
+    let loaded = Vec::from_iter(loaded.filter_map(|file| fs::canonicalize(file).ok()));
+    let is_left_out =
+        |file: &&PathBuf| fs::canonicalize(file).is_ok_and(|it| !loaded.contains(&it));
+    let Some(left_out) = used.iter().find(is_left_out) else {
+        return Ok(());
+    };
+    let message = format!(
+        "release {} was made with {}, which is not loaded by default",
+        current.release,
+        left_out.display()
+    );
+    let used = Vec::from_iter(used.iter().map(|file| quote(&file.to_string_lossy())));
+    Err(Failure::new(Exit::Denied, message).next(format!(
+        "Nothing was changed. Repeat the command with \"-c {}\", or with \"-c {}\" to leave it out.",
+        used.join(" -c "),
+        quote(default)
+    )))
+}
+
+/// Returns the Compose files that were chosen for a release, and still exist. It may have been made from
+/// another working directory, or another checkout.
+fn remaining_files(release: &ReleaseSource, project: &Path) -> Vec<PathBuf> {
+    let chosen = release
+        .files
+        .iter()
+        .filter(|it| !it.included && it.path != GENERATED_FILE);
+    let paths = Vec::from_iter(chosen.map(|it| Path::new(&it.path)));
+    let first_directory = paths.first().and_then(|first| first.parent());
+    let mut remaining = Vec::new();
+    for path in paths {
+        let candidates = [
+            path.strip_prefix(&release.directory).ok(),
+            Some(path),
+            first_directory.and_then(|it| path.strip_prefix(it).ok()),
+        ];
+        let mut candidates = candidates.into_iter().flatten().map(|it| project.join(it));
+        remaining.extend(candidates.find(|it| it.is_file()));
+    }
+    remaining
 }
 
 /// Refuses a deployment from a checkout that lacks the `.env` of the last one, as in CI.

@@ -142,6 +142,7 @@ async fn deploy_project(
         stack.qualify(namespace, context.scope.shared_networks());
     }
     if !application.deployed.is_empty() {
+        guards::check_compose_files(context, &name, &source, &kept).await?;
         let previous = guards::last_source(context, &name).await?;
         guards::check_variables(&previous, &kept)?;
         let lost = source.load_with(&IgnoreWarnings, |request, files| {
@@ -180,7 +181,11 @@ async fn deploy_project(
     let release = deploy::release(context, &flags, stack, kept, takeover.as_ref());
     let mut deployed = Box::pin(release).await;
     if let Some(takeover) = &takeover {
-        deployed = takeover.finish(deployed).await;
+        let mut command = format!("swarmr deploy{}", flags.source.as_arguments());
+        if let Some(environment) = &project.environment {
+            command = format!("{command} -E {environment}");
+        }
+        deployed = takeover.finish(deployed, &command).await;
     }
     deployed?;
     if !flags.quiet && !flags.dry_run {

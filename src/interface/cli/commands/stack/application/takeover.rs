@@ -222,8 +222,13 @@ impl<'a> Takeover<'a> {
         Ok(())
     }
 
-    /// Takes the result of the release, and returns that of the import once the node agrees.
-    pub(super) async fn finish(&self, released: Result<(), Failure>) -> Result<(), Failure> {
+    /// Takes the result of the release, and returns that of the import once the node agrees. `command`
+    /// deploys the same files again.
+    pub(super) async fn finish(
+        &self,
+        released: Result<(), Failure>,
+        command: &str,
+    ) -> Result<(), Failure> {
         if !self.has_begun.load(Ordering::Relaxed) {
             return released;
         }
@@ -251,7 +256,7 @@ impl<'a> Takeover<'a> {
         };
         if progress.phase == ImportPhase::Imported {
             node.context.say(&format!(
-                "imported {}: deploy it with \"swarmr deploy\" from now on. Compose's containers on {} stay \
+                "imported {}: deploy it with \"{command}\" from now on. Compose's containers on {} stay \
                  stopped; \"docker compose down\" without -v removes them",
                 node.stack, node.site.node
             ));
