@@ -49,6 +49,32 @@ fn a_file_of_the_current_release_is_left_out_only_on_request() -> Result<()> {
 }
 
 #[test]
+fn a_rollback_does_not_bring_back_a_routes_former_users() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| in_project(&local[0], folder.path(), line);
+    let web = json!({
+        "image": "web:1",
+        "deploy": {"update_config": {"monitor": "100ms"}},
+        "x-swarmr": {"routes": ["shop.test=80,basic-auth=users"]},
+    });
+    let file =
+        json!({"name": "shop", "services": {"web": web}, "secrets": {"users": {"file": "users"}}});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    let hash = "$2b$04$kWLXWGJDLk/ainedMkwv/O3.BQLrvKM9m5RARGZdxGoJklORcVQey";
+    for user in ["bob", "ann"] {
+        fs::write(folder.path().join("users"), format!("{user}:{hash}\n"))?;
+        swarmr("stack deploy --resolve-image never -c compose.yaml shop")?.ok()?;
+    }
+    let refused = swarmr("rollback")?;
+    assert!(
+        refused.code == Some(5) && refused.stderr.contains("secrets: shop_users"),
+        "{refused}"
+    );
+    Ok(())
+}
+
+#[test]
 fn short_names_stay_in_their_environment() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

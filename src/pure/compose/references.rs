@@ -63,13 +63,24 @@ fn resolve_references(
 
 /// Returns the names of the secrets and configs that a service's containers and routes use.
 pub fn files_of(spec: &ServiceSpec) -> Vec<String> {
+    names_of(spec, None)
+}
+
+/// Like [`files_of`], without the configs.
+pub fn secrets_of(spec: &ServiceSpec) -> Vec<String> {
+    names_of(spec, Some(FileKind::Secret))
+}
+
+fn names_of(spec: &ServiceSpec, only: Option<FileKind>) -> Vec<String> {
     let routes = spec.routes();
     let references = spec.container_specs().flat_map(|it| it.written_files());
-    let mounted = references.filter_map(|(kind, reference)| kind.name_in(reference));
+    let mounted = references.filter_map(|(kind, reference)| Some((kind, kind.name_in(reference)?)));
+    let of_routes = routes.iter().flat_map(HttpRoute::secrets);
     let names = mounted
-        .chain(spec.value_refs().map(|reference| reference.name.as_str()))
-        .chain(routes.iter().flat_map(HttpRoute::secrets));
-    names.map(str::to_owned).collect()
+        .chain(spec.value_refs().map(|it| (it.kind, it.name.as_str())))
+        .chain(of_routes.map(|name| (FileKind::Secret, name)))
+        .filter(|(kind, _)| only.is_none_or(|only| only == *kind));
+    names.map(|(_, name)| name.to_owned()).collect()
 }
 
 #[cfg(test)]

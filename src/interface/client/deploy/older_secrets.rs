@@ -2,12 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_compose::StackFile;
+use swarmr_api_types::route::object::ObjectKind;
+use swarmr_api_types::selector::SelectorService;
 use swarmr_compose::application::is_credential_name;
+use swarmr_compose::references::secrets_of;
+use swarmr_compose::{NAMESPACE, StackFile};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::file::{FileKind, SHIPPED_LABEL};
+use swarmr_spec::file::SHIPPED_LABEL;
+use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::selector::SelectorServiceSpec;
 
-use super::{label_of, stack_services};
+use super::{label_of, objects, stack_services};
 use crate::{Client, ClientError, api};
 
 /// Returns the warning for a rollback to `release`, if that brings back credentials that were replaced.
@@ -29,25 +34,25 @@ async fn older_secrets(
 ) -> Result<Vec<String>, ClientError> {
     let target = client.stack_release(stack, release).await?;
     let services = stack_services(client, stack).await?;
-    let secrets = |spec: &ServiceSpec| {
-        Vec::from_iter(
-            spec.files()
-                .filter(|file| file.kind == FileKind::Secret)
-                .map(|file| file.name),
-        )
-    };
     let base = |name: &str| match name.rsplit_once('.') {
         Some((base, _)) if StackFile::generation(name, base).is_some() => base.to_owned(),
         _ => name.to_owned(),
     };
-    let current = Vec::from_iter(services.iter().flat_map(|service| secrets(&service.spec)));
-    let mut older = BTreeSet::from_iter(
-        target
-            .specs
-            .iter()
-            .flat_map(|specs| &specs.services)
-            .flat_map(secrets),
-    );
+    let mut current = Vec::from_iter(services.iter().flat_map(|it| secrets_of(&it.spec)));
+    let specs = target.specs.unwrap_or_default();
+    let mut older = BTreeSet::from_iter(specs.services.iter().flat_map(secrets_of));
+    older.extend(specs.selector_services.iter().flat_map(route_secrets));
+    if !older.is_empty() {
+        let selectors: Vec<SelectorService> =
+            objects::list(client, ObjectKind::SelectorService).await?;
+        let own = selectors.iter().filter(|it| {
+            it.spec
+                .labels
+                .get(NAMESPACE)
+                .is_some_and(|name| name == stack)
+        });
+        current.extend(own.flat_map(|it| route_secrets(&it.spec)));
+    }
     older.retain(|name| {
         !current.contains(name) && current.iter().any(|other| base(other) == base(name))
     });
@@ -60,7 +65,7 @@ async fn older_secrets(
             }
         }
     }
-    for spec in target.specs.iter().flat_map(|specs| &specs.services) {
+    for spec in &specs.services {
         if let Some(service) = services.iter().find(|it| it.spec.name == spec.name) {
             let current = credentials(&service.spec);
             for (key @ (_, variable), value) in credentials(spec) {
@@ -71,6 +76,11 @@ async fn older_secrets(
         }
     }
     Ok(Vec::from_iter(older))
+}
+
+fn route_secrets(spec: &SelectorServiceSpec) -> Vec<String> {
+    let names = spec.routes.iter().flat_map(HttpRoute::secrets);
+    names.map(str::to_owned).collect()
 }
 
 /// Returns the credentials in a service's variables, by the names of the container and the variable.
