@@ -377,3 +377,37 @@ fn a_new_variable_that_the_compose_file_overrides_is_refused() -> Result<()> {
     run(node, "stack set shop ADDED=1");
     Ok(())
 }
+
+/// Previews the form for files at `query`, with `file` as its first file. Any other file is empty.
+fn preview_file(browser: &Browser, query: &str, file: &str) -> Result<Page> {
+    let form = browser.get(&format!("{FORM}?{query}"))?.expect(200)?;
+    submit(browser, &form, &format!("file={}&do=plan", encode(file)))
+}
+
+#[test]
+fn a_release_is_not_applied_again_over_a_changed_or_removed_service() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    deploy_shop(node, "1", &json!({"LEVEL": "${LEVEL}"}))?;
+    run(node, "service scale shop_web=2");
+    run(node, "stack set shop LEVEL=warn");
+    let browser = Browser::of_operator(node)?;
+    let assert_refused = |reason: &str| -> Result<()> {
+        let error = refusal(node, "LEVEL=debug")?;
+        assert!(error.contains(reason), "{error}");
+        let file = "services: {web: {image: 'web:1'}}";
+        let page = preview_file(&browser, "stack=shop", file)?.expect(409)?;
+        assert!(page.0.contains(reason), "{}", page.0);
+        Ok(())
+    };
+    run(node, "service update --label-add team=a shop_web");
+    assert_refused("has been updated or rolled back since release 2")?;
+
+    let folder = tempfile::tempdir()?;
+    fs::write(folder.path().join("rotated"), "second")?;
+    in_project(node, folder.path(), "secret update shop_key rotated")?.ok()?;
+    assert_refused("has been updated or rolled back since release 2")?;
+
+    run(node, "service rm shop_web");
+    assert_refused("has been removed since release 2")
+}

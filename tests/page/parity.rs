@@ -707,17 +707,13 @@ const REDEPLOYMENTS: &[Case] = &[
             ],
         ])
         .after(&["copy 3.yml compose.yaml", "copy new.env .env"]),
-    // A service that returns has the secret that serves, and not that of the failed release.
+    // A new service has the secret that serves, and not that of the failed release.
     succeeds("deploy", REDEPLOY)
-        .with(&[&[("file", "@2.yml"), PLAN], &[("file", "@2.yml"), RELEASE]])
-        .after(&[
-            "copy 2.yml compose.yaml",
-            "copy old.env .env",
-            "service rm shop_web",
-        ]),
+        .with(&[&[("file", "@4.yml"), PLAN], &[("file", "@4.yml"), RELEASE]])
+        .after(&["copy 4.yml compose.yaml", "copy old.env .env"]),
     // The files of the failed release come with its variable and its secret.
     succeeds("deploy", "/page/stacks/deploy?stack=shop&release=3")
-        .with(&[&[("file", "@2.yml"), PLAN], &[("file", "@2.yml"), RELEASE]])
+        .with(&[&[("file", "@4.yml"), PLAN], &[("file", "@4.yml"), RELEASE]])
         .after(&["copy new.env .env"])
         .leaving(&["until service inspect shop_web => NAME=x-y-new"]),
     succeeds("stack set -q shop TAG=2", VARIABLES)
@@ -752,6 +748,12 @@ async fn extended_projects_are_deployed_again_alike() {
         ),
         ("2.yml", with_worker("worker:1")),
         ("3.yml", with_worker("broken:1")),
+        (
+            "4.yml",
+            project(
+                json!({"web": service("web:${TAG}"), "worker": service("worker:1"), "mail": service("mail:1")}),
+            ),
+        ),
         ("web.env", "LEVEL=info\n".to_owned()),
         (".env", variables("z", "first")),
         ("old.env", variables("z", "first")),

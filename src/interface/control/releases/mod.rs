@@ -46,7 +46,7 @@ pub use self::directories::FoundDirectories;
 pub use self::files::FileEntry;
 pub use self::slots::{Predecessor, SlotChange, SlotFacts, keeps_slots};
 pub use self::snapshot::ReleaseSnapshot;
-pub use self::variables::{KeptRelease, VariablesDeployment, change_variables};
+pub use self::variables::{KeptRelease, VariablesDeployment, change_variables, check_unchanged};
 use crate::references::resolve_selector_network;
 use crate::request::{RequestContext, RequestError};
 
@@ -181,7 +181,7 @@ impl<'a> Planner<'a> {
     ) -> Result<Planned, RequestError> {
         let mut specs = desired.specs;
         self.check_names(&specs)?;
-        let inputs = self.plan_inputs(&desired.source, desired.inputs);
+        let inputs = self.plan_inputs(&desired.source, desired.inputs, &specs.services);
         self.disabled = desired.disabled_services;
         self.changes_variables = desired.changes_variables;
         if self.options.restore.is_none() {

@@ -3,7 +3,7 @@
 //! - A change converts the files of the stack's current release again, and is then planned like any
 //!   deployment.
 //! - An image whose name stays is that of the release. Nothing is built, and no tag is resolved again.
-//! - It is refused if it would undo a later change to a service's containers.
+//! - It is refused if it would undo a later change to a service, other than scaling.
 //! - The project remains the source of its values: its next deployment replaces them, and both plans say so.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_api_types::release_plan::{
     DesiredStack, ImagePin, PlannedAction, ReleasePlan, VariableChange,
 };
-use swarmr_compose::{Deployed, Finding, KeptProject, Redeployment, Stack, summarize};
-use swarmr_spec::ServiceSpec;
+use swarmr_compose::{Deployed, Finding, KeptProject, Redeployment, Stack, same, summarize};
 use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::release::{ReleaseInputs, ReleaseSource};
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::objects::release::Release;
 use swarmr_state::{Feature, State};
 
@@ -91,23 +91,55 @@ impl KeptRelease {
     pub const fn has_inputs(&self) -> bool {
         self.deployed.variables.is_some()
     }
+}
 
-    /// Returns a service whose containers are no longer those of the release.
-    fn changed_service(&self, state: &State) -> Option<&str> {
-        let containers = |spec: &ServiceSpec| {
-            let mut containers = Vec::from_iter(spec.container_specs().cloned());
-            // A rotation changes only the IDs.
-            for (kind, reference) in containers.iter_mut().flat_map(|it| it.written_files_mut()) {
-                kind.set_id(reference, "");
-            }
-            containers
+/// Refuses to write `specs` from the files of a release if that would undo a change to one of these
+/// services since the stack's current release. Scaling, restarts and rotations do not count.
+pub fn check_unchanged(state: &State, stack: &str, specs: &[ServiceSpec]) -> Result<(), String> {
+    let Some(release) = release_of_files(state, stack) else {
+        return Ok(());
+    };
+    let settings = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        spec.mode = Mode::default();
+        // A rotation changes only the IDs.
+        for (kind, reference) in spec
+            .container_specs_mut()
+            .flat_map(|it| it.written_files_mut())
+        {
+            kind.set_id(reference, "");
+        }
+        spec
+    };
+    for spec in specs.iter().filter(|it| !it.runs_on_copy()) {
+        let Some(released) = release.service(&spec.name) else {
+            continue;
         };
-        let changed = self.deployed.services.iter().find(|released| {
-            let service = state.service_named(&released.name);
-            service.is_some_and(|it| containers(&it.spec) != containers(released))
-        });
-        changed.map(|spec| spec.name.as_str())
+        let what = match state.service_named(&spec.name) {
+            Some(it) if same(&settings(&it.spec), &settings(&released.spec)) => continue,
+            Some(_) => "updated or rolled back",
+            None => "removed",
+        };
+        return Err(format!(
+            "service {} has been {what} since release {}, and the files of that release would undo this; \
+             deploy the project, or return to a release with \"swarmr stack rollback --to\"",
+            spec.name, release.number
+        ));
     }
+    Ok(())
+}
+
+/// Returns the release that has applied the current files. A rotation records the services as it finds them.
+fn release_of_files<'a>(state: &'a State, stack: &str) -> Option<&'a Release> {
+    let history = state.stack_history(stack)?;
+    let current = history.current()?;
+    let applied = history.releases.iter().rfind(|it| {
+        it.number <= current.number
+            && !it.is_rotation
+            && !it.was_rolled_back
+            && it.source == current.source
+    });
+    Some(applied.unwrap_or(current).as_ref())
 }
 
 /// The result of [`change_variables`].
@@ -127,16 +159,10 @@ pub fn change_variables(
     let base = KeptRelease::with_inputs(state, stack)?;
     let mut project = base.project.clone();
     let changed = project.set(&change.values).map_err(RequestError::Invalid)?;
-    if let Some(name) = base.changed_service(state) {
-        return Err(RequestError::Conflict(format!(
-            "service {name} has been updated or rolled back since release {}, and the files of that release \
-             would undo this; deploy the project, or return to a release with \"swarmr stack rollback --to\"",
-            base.number
-        )));
-    }
+    let (before, _, known) = convert(&base.project, &base)?;
+    check_unchanged(state, stack, &before.stack.services).map_err(RequestError::Conflict)?;
     let compared = without_assigned_secrets(&base, change);
     let (mut after, mut source, mut warnings) = convert(&project, &compared)?;
-    let (before, _, known) = convert(&base.project, &base)?;
     check_unselected(&after.stack, &project, &base)?;
     check_added(&after.stack, change, &base)?;
     source.git.clone_from(&base.project.source.git);
@@ -306,6 +332,7 @@ impl Planner<'_> {
         &mut self,
         source: &ReleaseSource,
         inputs: Option<ReleaseInputs>,
+        specs: &[ServiceSpec],
     ) -> Option<SecretPayload> {
         let state = self.state;
         let inputs = inputs.filter(|_| state.supports(Feature::ReleaseInputs));
@@ -324,7 +351,7 @@ impl Planner<'_> {
         self.has_new_sources = stored.is_some()
             && !new.source.files.is_empty()
             && !new.has_selection()
-            && (!new.says_the_same_as(old) || current.changed_service(state).is_some());
+            && (!new.says_the_same_as(old) || check_unchanged(state, self.stack, specs).is_err());
         let edited = &old.inputs.edited | &new.inputs.edited;
         if edited.is_empty() {
             return stored;

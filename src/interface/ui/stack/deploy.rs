@@ -5,8 +5,9 @@ use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy};
-use swarmr_compose::application::GENERATED_FILE;
+use swarmr_compose::application::is_project;
 use swarmr_compose::{Finding, stack_name};
+use swarmr_control::releases::check_unchanged;
 use swarmr_http_server::{Body, Query, Refusal};
 
 use swarmr_state::State;
@@ -100,6 +101,12 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     if let Err(why) = stack_name(name) {
         let message = format!("invalid stack name: {why}");
         return respond(Outcome::refused(StatusCode::BAD_REQUEST, message));
+    }
+    if let Converted::Files(redeployment, source) = &converted
+        && is_project(source)
+        && let Err(message) = check_unchanged(&state, name, &redeployment.stack.services)
+    {
+        return respond(Outcome::refused(StatusCode::CONFLICT, message));
     }
     if action != "deploy" || form.get("previewed").is_some() {
         let mut dry_run = run(ui_user, &draft, &converted, form, DeployMode::DryRun).await;
@@ -195,7 +202,7 @@ async fn run(
             let release_options = ReleaseOptions {
                 pull_images: mode == DeployMode::Apply,
                 // As `swarmr deploy` does.
-                always_roll_back: source.files.iter().any(|it| it.path == GENERATED_FILE),
+                always_roll_back: is_project(source),
                 ..ReleaseOptions::default()
             };
             // A dry run would assume that missing images get built, which the web UI never does.

@@ -34,6 +34,11 @@ use crate::{Deployed, IndexedServices, Outcome, finish, release, variables, yaml
 /// The name of the file that a release keeps the changes in.
 pub const GENERATED_FILE: &str = "swarmr.generated.yaml";
 
+/// Returns whether `swarmr deploy` has made a release.
+pub fn is_project(source: &ReleaseSource) -> bool {
+    source.files.iter().any(|file| file.path == GENERATED_FILE)
+}
+
 /// What the changes depend on, besides the Compose files.
 #[derive(Debug)]
 pub struct Application {
