@@ -411,3 +411,27 @@ fn a_release_is_not_applied_again_over_a_changed_or_removed_service() -> Result<
     run(node, "service rm shop_web");
     assert_refused("has been removed since release 2")
 }
+
+#[test]
+fn a_redeployment_runs_no_job_that_a_rollback_has_skipped() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    for code in ["1", "2"] {
+        deploy_shop(node, code, &json!({"CODE": code}))?;
+    }
+    run(node, "stack rollback --to 1 shop");
+    let browser = Browser::of_operator(node)?;
+    for (image, stays_skipped) in [("once:1", true), ("once:3", false)] {
+        let file = json!({"services": {
+            "web": {
+                "image": "web:1",
+                "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
+            },
+            "migrate": {"image": image, "environment": {"LEVEL": "debug"}},
+        }});
+        let page = preview_file(&browser, "stack=shop", &file.to_string())?.expect(200)?;
+        let is_skipped = page.0.contains("a rollback has skipped it");
+        assert_eq!(is_skipped, stays_skipped, "{}", page.0);
+    }
+    Ok(())
+}

@@ -222,6 +222,9 @@ pub struct ReleaseOptions {
     /// stack's later releases do so too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_slots: bool,
+    /// Run no job that a rollback has skipped, unless its image changes. A change of variables never does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_skipped: bool,
     /// For a plan: have a node pull the images that this needs to know, as applying it does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull_images: bool,

@@ -5,12 +5,13 @@
 //!   on changes, directly or through others.
 //! - A server starts if it has failed or stopped, or if it has `restart` on a dependency that changes.
 //! - A rollback or a rotation runs no job, and no server that had completed.
-//! - A change of variables runs no job that a rollback has skipped, unless it changes its image.
+//! - Applying the current release again runs no job that a rollback has skipped, unless its image changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_api_types::service::final_tasks;
+use swarmr_compose::compare::is_pinned_form;
 use swarmr_spec::extension::OnRollback;
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec};
 use swarmr_state::command::ServiceAction;
@@ -89,11 +90,17 @@ impl Planner<'_> {
         }
     }
 
+    const fn keeps_skipped(&self) -> bool {
+        self.changes_variables || self.options.keep_skipped
+    }
+
     /// The data is level with such a job or ahead of it, and many migration tools refuse the latter.
     fn stays_skipped(&self, spec: &ServiceSpec, job: &Service) -> bool {
-        self.changes_variables
+        let mut images = job.spec.images().zip(spec.images());
+        self.keeps_skipped()
             && job.is_skipped()
-            && spec.images().eq(job.spec.images())
+            && spec.images().count() == job.spec.images().count()
+            && images.all(|(old, new)| old == new || is_pinned_form(old, new))
             && !self.hides_failure(job)
     }
 
@@ -218,7 +225,7 @@ impl Planner<'_> {
             self.skipped.insert(id);
             if self.options.restore.is_some() {
                 "does not run, because the restored data has its changes"
-            } else if self.changes_variables {
+            } else if self.keeps_skipped() {
                 "does not run, because a rollback has skipped it"
             } else {
                 "does not run in a rollback, unless you add --run-migrations"

@@ -199,7 +199,10 @@ async fn run(
             Plan::variables(&client, &draft.name, values, &options, &change_log).await
         }
         Converted::Files(redeployment, source) => {
+            let current = state.stack_history(&draft.name).and_then(|it| it.current());
+            let base = draft.base.as_ref().map(|it| it.number);
             let release_options = ReleaseOptions {
+                keep_skipped: current.is_some_and(|it| Some(it.number) == base),
                 pull_images: mode == DeployMode::Apply,
                 // As `swarmr deploy` does.
                 always_roll_back: is_project(source),
