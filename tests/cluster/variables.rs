@@ -435,3 +435,35 @@ fn a_redeployment_runs_no_job_that_a_rollback_has_skipped() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn the_form_replaces_no_project_and_edits_no_environment() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let web = json!({
+        "image": "web:1",
+        "environment": {"LEVEL": "${LEVEL:-info}"},
+        "deploy": {"update_config": {"monitor": "100ms"}},
+    });
+    let file = json!({"name": "shop", "services": {"web": web}}).to_string();
+    fs::write(folder.path().join("compose.yaml"), &file)?;
+    in_project(
+        node,
+        folder.path(),
+        "deploy -E staging --resolve-image never",
+    )?
+    .ok()?;
+    let browser = Browser::of_operator(node)?;
+
+    let empty = browser.get(FORM)?.expect(200)?;
+    let fields = format!("stack=shop-staging&file={}&do=plan", encode(&file));
+    let pasted = submit(&browser, &empty, &fields)?.expect(409)?;
+    assert!(pasted.0.contains("use Redeploy"), "{}", pasted.0);
+
+    let file = file.replace("web:1", "web:2");
+    let edited = preview_file(&browser, "stack=shop-staging", &file)?.expect(409)?;
+    assert!(edited.0.contains("swarmr deploy -E"), "{}", edited.0);
+    set_in_browser(&browser, "shop-staging", &["LEVEL=debug"])?.expect(200)?;
+    Ok(())
+}

@@ -5,7 +5,7 @@ use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy};
-use swarmr_compose::application::is_project;
+use swarmr_compose::application::{is_environment, is_project};
 use swarmr_compose::{Finding, stack_name};
 use swarmr_control::releases::check_unchanged;
 use swarmr_http_server::{Body, Query, Refusal};
@@ -156,7 +156,22 @@ fn obstacle(ui_user: &UiUser, state: &State, draft: &Draft) -> Option<Outcome> {
         );
         return Some(Outcome::refused(StatusCode::CONFLICT, message));
     }
-    None
+    let name = &draft.name;
+    let deployed = &state.stack_history(name)?.current()?.source;
+    let message = if is_project(deployed) && !is_project(&draft.source) {
+        format!(
+            "stack {name} is a project, and these files lack the defaults of \"swarmr deploy\"; use Redeploy on \
+             the stack's page"
+        )
+    } else if draft.has_edited_files() && is_environment(deployed) {
+        format!(
+            "stack {name} is an environment, and keeping it apart from production needs the project; change \
+             only its variables here, or edit the project and run \"swarmr deploy -E\""
+        )
+    } else {
+        return None;
+    };
+    Some(Outcome::refused(StatusCode::CONFLICT, message))
 }
 
 async fn convert(draft: &Draft) -> Result<(Converted, Vec<Finding>), Box<Outcome>> {

@@ -172,6 +172,14 @@ impl Draft {
         digest(&(&self.name, files, variables, &self.env_file, self.prunes)).to_string()
     }
 
+    /// Returns whether the files differ from those of the release in more than their line breaks.
+    pub(super) fn has_edited_files(&self) -> bool {
+        let kept = self.base.iter().flat_map(|it| &it.project.source.files);
+        let mut pairs = kept.zip(&self.source.files);
+        !self.is_only_variables
+            && pairs.any(|(old, new)| old.content.lines().ne(new.content.lines()))
+    }
+
     /// Returns whether the user must enter the variables, because the release has not kept them.
     pub(super) fn asks_for_values(&self) -> bool {
         self.base.as_ref().is_some_and(|base| !base.has_inputs())

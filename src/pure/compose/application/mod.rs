@@ -34,9 +34,22 @@ use crate::{Deployed, IndexedServices, Outcome, finish, release, variables, yaml
 /// The name of the file that a release keeps the changes in.
 pub const GENERATED_FILE: &str = "swarmr.generated.yaml";
 
+/// The key of the generated file that marks an environment other than production.
+const ENVIRONMENT_KEY: &str = "x-swarmr-environment";
+
 /// Returns whether `swarmr deploy` has made a release.
 pub fn is_project(source: &ReleaseSource) -> bool {
     source.files.iter().any(|file| file.path == GENERATED_FILE)
+}
+
+/// Returns whether a release is that of an environment other than production.
+pub fn is_environment(source: &ReleaseSource) -> bool {
+    let mut generated = source.files.iter().filter(|it| it.path == GENERATED_FILE);
+    generated.any(|file| {
+        let parsed = yaml::documents(&file.path, file.content.as_bytes(), &Findings::default());
+        let documents = parsed.unwrap_or_default();
+        documents.iter().any(|it| it.get(ENVIRONMENT_KEY).is_some())
+    })
 }
 
 /// What the changes depend on, besides the Compose files.
@@ -118,6 +131,10 @@ impl Application {
             if changes.is_empty() {
                 // The file also records that the stack is a project.
                 changes.push_str("x-swarmr: {}\n");
+            }
+            if self.environment.is_some() {
+                changes.push_str(ENVIRONMENT_KEY);
+                changes.push_str(": true\n");
             }
             if !source.files.is_empty() {
                 let file = ReleaseFile {
