@@ -207,7 +207,7 @@ impl ReleaseCommand<'_> {
     ) -> Result<(), Failure> {
         let description = self.describe(ahead);
         self.context.say(&format!(
-            "waiting for {description}; --supersede replaces it"
+            "waiting for {description}; a deployment with --supersede replaces it"
         ));
         let mut shown = BTreeMap::new();
         let timer = PollTimer::start();
@@ -221,7 +221,7 @@ impl ReleaseCommand<'_> {
                 let message =
                     format!("timed out: {description} has not finished, so nothing was changed");
                 return Err(Failure::new(Exit::TimedOut, message)
-                    .next("Deploy again later, or with --supersede."));
+                    .next("Try again later, or deploy with --supersede."));
             }
             timer.tick().await;
         }
