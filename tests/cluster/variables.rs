@@ -378,10 +378,15 @@ fn a_new_variable_that_the_compose_file_overrides_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// Previews the form for files at `query`, with `file` as its first file. Any other file is empty.
+/// Previews Redeploy at `query` with `file`, and a generated file that changes nothing.
 fn preview_file(browser: &Browser, query: &str, file: &str) -> Result<Page> {
     let form = browser.get(&format!("{FORM}?{query}"))?.expect(200)?;
-    submit(browser, &form, &format!("file={}&do=plan", encode(file)))
+    let (file, generated) = (encode(file), encode("x-swarmr: {}"));
+    submit(
+        browser,
+        &form,
+        &format!("file={file}&file1={generated}&do=plan"),
+    )
 }
 
 #[test]
