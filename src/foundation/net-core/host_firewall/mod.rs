@@ -217,9 +217,9 @@ impl HostFirewall {
         closed.collect()
     }
 
-    /// Returns whether no client on `device` is forwarded to the port `target` of a task.
-    pub fn drops_published(&self, target: Port, device: &str) -> bool {
-        let packet = Packet::published(target, device);
+    /// Returns whether no client on `device` is forwarded from `published` to a task's `target`.
+    pub fn drops_published(&self, published: u16, target: Port, device: &str) -> bool {
+        let packet = Packet::published(published, target, device);
         self.base_chains(Hook::Forward)
             .any(|(table, chain)| table.blocks(chain, &packet))
     }

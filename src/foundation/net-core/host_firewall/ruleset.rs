@@ -28,6 +28,8 @@ pub enum Interface<'a> {
 pub struct Packet<'a> {
     /// `None` for VRRP, which has no ports.
     port: Option<Port>,
+    /// The port that the client has addressed, if that is known.
+    original_port: Option<u16>,
     interface: Interface<'a>,
     /// The interface by which it leaves if it is forwarded. `None` if that is some bridge of this host.
     output: Option<Interface<'a>>,
@@ -40,16 +42,18 @@ impl<'a> Packet<'a> {
     pub const fn to(port: Port, interface: Interface<'a>) -> Self {
         Self {
             port: Some(port),
+            original_port: None,
             interface,
             output: Some(interface),
             is_redirected: false,
         }
     }
 
-    /// A client's packet for a published port, on its way to the port `target` of a task.
-    pub(super) const fn published(target: Port, device: &'a str) -> Self {
+    /// A client's packet for the port `published`, on its way to the port `target` of a task.
+    pub(super) const fn published(published: u16, target: Port, device: &'a str) -> Self {
         Self {
             port: Some(target),
+            original_port: Some(published),
             interface: Interface::Named(device),
             output: None,
             is_redirected: true,
@@ -58,6 +62,7 @@ impl<'a> Packet<'a> {
 
     pub(super) const VRRP: Self = Self {
         port: None,
+        original_port: None,
         interface: Interface::External,
         output: Some(Interface::External),
         is_redirected: false,
@@ -94,6 +99,8 @@ pub(super) enum Condition {
     /// Protocol names.
     Protocol(Vec<String>),
     DestinationPort(Vec<RangeInclusive<u16>>),
+    /// The destination port before its translation.
+    OriginalPort(Vec<RangeInclusive<u16>>),
     /// Interface names, which may end in `*`.
     Interface(Vec<String>),
     OutputInterface(Vec<String>),
@@ -118,6 +125,14 @@ impl Condition {
         };
         let ranges: Option<Vec<_>> = values.iter().map(range).collect();
         ranges.map_or(Self::Constant(Match::Maybe), Self::DestinationPort)
+    }
+
+    /// Like [`Self::ports`], for the destination port before its translation.
+    pub(super) fn original_ports(values: &[&str]) -> Self {
+        match Self::ports(values) {
+            Self::DestinationPort(ranges) => Self::OriginalPort(ranges),
+            unknown => unknown,
+        }
     }
 
     /// Parses a list of connection states.
@@ -158,6 +173,9 @@ impl Condition {
                 let is_listed = |port: Port| ranges.iter().any(|it| it.contains(&port.number));
                 Match::of(packet.port.is_some_and(is_listed))
             }
+            Self::OriginalPort(ranges) => packet.original_port.map_or(Match::Maybe, |port| {
+                Match::of(ranges.iter().any(|it| it.contains(&port)))
+            }),
             Self::Interface(patterns) => match_any_interface(patterns, packet.interface),
             Self::OutputInterface(patterns) => packet
                 .output

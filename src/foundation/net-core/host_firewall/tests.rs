@@ -194,6 +194,12 @@ fn a_published_port_is_dropped_only_if_no_client_gets_through() {
         (&["-i eth0 -j DROP"], true),
         (&["-p tcp -m tcp --dport 80 -j REJECT"], true),
         (&["-p tcp -m tcp --dport 81 -j DROP"], false),
+        (&["--ctorigdstport 8080 --ctdir ORIGINAL -j DROP"], true),
+        (&["--ctorigdstport 8000:8100 -j DROP"], true),
+        (&["--ctorigdstport 80 --ctdir ORIGINAL -j DROP"], false),
+        (&["! --ctorigdstport 8080 -j DROP"], false),
+        (&["--ctorigdstport 8080 --ctdir REPLY -j DROP"], false),
+        (&["! -s 192.0.2.0/24 --ctorigdstport 8080 -j DROP"], false),
         (&["-i eth1 -j DROP"], false),
         (&["-o eth0 -j DROP"], false),
         (&["! -s 198.51.100.0/24 -i eth0 -j DROP"], false),
@@ -210,7 +216,7 @@ fn a_published_port_is_dropped_only_if_no_client_gets_through() {
         }
         let firewall = HostFirewall::parse(&listing, "");
         assert_eq!(
-            firewall.drops_published(Port::tcp(80), "eth0"),
+            firewall.drops_published(8080, Port::tcp(80), "eth0"),
             is_dropped,
             "{rules:?}"
         );

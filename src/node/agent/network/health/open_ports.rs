@@ -22,8 +22,9 @@ pub(crate) struct PortsInUse {
     ports: BTreeMap<Port, &'static str>,
     /// Those of them on which clients reach the routes.
     routes: Vec<Port>,
-    /// The tasks' ports to which the kernel forwards clients, with each interface of the entry point.
-    forwarded: BTreeSet<(Port, String)>,
+    /// The published ports that the kernel forwards, with their targets and each interface of the
+    /// entry point.
+    forwarded: BTreeSet<(u16, Port, String)>,
     /// The VXLAN port inside the encrypted tunnel, if the node has peers there.
     tunnelled: Option<u16>,
     /// Whether the node shares a floating IP address with other candidates.
@@ -76,7 +77,7 @@ impl PortsInUse {
             };
             for entrance in entrances.iter().filter(|_| !is_relayed) {
                 if port.host_ips.is_empty() || port.host_ips.contains(&entrance.address) {
-                    forwarded.insert((target, entrance.device.clone()));
+                    forwarded.insert((port.published, target, entrance.device.clone()));
                 }
             }
         }
@@ -97,7 +98,7 @@ impl PortsInUse {
 
     pub(crate) fn is_forwarding_blocked_by(&self, firewall: &HostFirewall) -> bool {
         let mut forwarded = self.forwarded.iter();
-        forwarded.any(|(target, device)| firewall.drops_published(*target, device))
+        forwarded.any(|(port, target, device)| firewall.drops_published(*port, *target, device))
     }
 
     /// Describes what `firewall` blocks, with the commands that open it.
