@@ -39,6 +39,8 @@ pub(crate) struct Exclusions {
     pub unready: BTreeSet<TaskId>,
     /// Unresponsive nodes. Existing connections to their tasks are kept.
     pub silent: BTreeMap<NodeId, PeerFailure>,
+    /// The gateways of other nodes that do not answer because this host routes them elsewhere.
+    pub misrouted: BTreeSet<Ipv4Addr>,
     /// The addresses of tasks whose nodes have been down for long. Their connections are cut.
     pub abandoned: BTreeSet<Ipv4Addr>,
     /// The subnets of this node's local container networks, to which no manual endpoint may lead.
@@ -68,6 +70,7 @@ impl Exclusions {
             dead,
             unready: BTreeSet::new(),
             silent,
+            misrouted: BTreeSet::new(),
             abandoned: BTreeSet::new(),
             engine_subnets: Vec::new(),
         }

@@ -2,6 +2,7 @@
 //! networks' MTUs follow.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use swarmr_net::tick;
@@ -28,6 +29,8 @@ const ROUNDS_FOR_NEW_TARGET: u32 = 3;
 pub(crate) struct Reachability {
     /// The nodes that an overlay fails to reach.
     pub(crate) unreachable: BTreeSet<NodeId>,
+    /// The gateways of those nodes that this host routes to another interface.
+    pub(crate) misrouted: BTreeSet<Ipv4Addr>,
     /// The path MTUs to the nodes to which large packets were lost.
     pub(crate) path_limits: Paths,
     pub(crate) faults: Vec<String>,
@@ -146,9 +149,13 @@ impl History {
         let confirmed = self.failures.iter().filter(|(target, failure)| {
             self.answered.contains(target) || failure.rounds >= ROUNDS_FOR_NEW_TARGET
         });
+        let misrouted = confirmed
+            .clone()
+            .filter(|(_, it)| it.fault == PathFault::Misrouted);
         let failures = self.failures.iter().take(FAULTS_MAX);
         Reachability {
             unreachable: confirmed.map(|(target, _)| target.peer).collect(),
+            misrouted: misrouted.map(|(target, _)| target.address).collect(),
             path_limits: self.path_limits.clone(),
             faults: failures
                 .map(|(target, failure)| target.describe(failure.fault))
@@ -166,8 +173,6 @@ fn rotate<T: Copy>(items: &[T], count: usize, round: usize) -> impl Iterator<Ite
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     fn target(number: u8, encrypted: bool) -> PeerTarget {
@@ -211,6 +216,17 @@ mod tests {
         assert_eq!(history.conclude().unreachable, [peer.peer].into());
         history.record(peer, None);
         assert_eq!(history.conclude(), Reachability::default());
+    }
+
+    #[test]
+    fn only_a_wrong_route_is_this_hosts_own_fault() {
+        let peer = target(1, true);
+        let mut history = History::default();
+        history.record(peer.clone(), None);
+        history.record(peer.clone(), Some(PathFault::NoReply));
+        assert!(history.conclude().misrouted.is_empty());
+        history.record(peer.clone(), Some(PathFault::Misrouted));
+        assert_eq!(history.conclude().misrouted, [peer.address].into());
     }
 
     #[test]

@@ -72,7 +72,7 @@ pub(super) struct Dependencies {
     has_withdrawn_backend: bool,
     /// The nodes that gossip or the overlays' probes do not reach.
     silent: BTreeSet<NodeId>,
-    /// The networks that lack their bridge or tunnel on this host.
+    /// The networks that lack their bridge, tunnel or route on this host.
     broken: BTreeSet<NetworkId>,
 }
 
@@ -80,8 +80,14 @@ impl Dependencies {
     pub(super) fn of(
         assignment: &Assignment,
         exclusions: &Exclusions,
-        broken: BTreeSet<NetworkId>,
+        mut broken: BTreeSet<NetworkId>,
     ) -> Self {
+        for network in &assignment.networks {
+            let mut peers = network.peers.iter();
+            if peers.any(|it| exclusions.misrouted.contains(&it.gateway)) {
+                broken.insert(network.id);
+            }
+        }
         let routes = &assignment.routing.routes;
         let routed = routes.iter().map(|it| (it.network, it.service));
         let published = assignment.published.iter();
@@ -307,6 +313,18 @@ mod tests {
     fn a_broken_network_takes_local_backends_too() {
         let mut view = view(3, &[1], &[], &[]);
         view.broken.insert(NETWORK);
+        assert_eq!(score(&view, &[]).points, WORST);
+    }
+
+    #[test]
+    fn a_misrouted_network_takes_local_backends_too() {
+        let assignment = routed(&["shop.test=80"]);
+        let peers = assignment.networks.iter().flat_map(|it| &it.peers);
+        let exclusions = Exclusions {
+            misrouted: peers.map(|it| it.gateway).collect(),
+            ..Exclusions::default()
+        };
+        let view = Dependencies::of(&assignment, &exclusions, BTreeSet::new());
         assert_eq!(score(&view, &[]).points, WORST);
     }
 
