@@ -9,6 +9,7 @@ use crate::KeepalivedError;
 /// equal timers would all take the address at once.
 const MISSED_ADVERTISEMENTS: usize = 7;
 const ADVERTISEMENT_SECONDS: &str = "0.1";
+const FORMER_LINKS_MAX: usize = 8;
 
 /// This node's part in the VRRP group of one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,8 +45,29 @@ pub(crate) struct Files<'a> {
     pub(crate) flock: &'a Path,
 }
 
-/// Returns the configuration.
-pub(crate) fn render(instances: &[Instance], files: Files<'_>) -> Result<String, KeepalivedError> {
+/// A source of this node's advertisements, and a candidate that has received them.
+pub(crate) type Link = (IpAddr, IpAddr);
+
+/// Returns the links of `instances`, followed by the newest of the `earlier` ones.
+pub(crate) fn links(instances: &[Instance], earlier: &[Link]) -> Vec<Link> {
+    let mut links = Vec::new();
+    for instance in instances {
+        links.extend(instance.peers.iter().map(|peer| (instance.source, *peer)));
+    }
+    links.sort_unstable();
+    links.dedup();
+    let former = earlier.iter().copied().filter(|it| !links.contains(it));
+    let former = Vec::from_iter(former.take(FORMER_LINKS_MAX));
+    links.extend(former);
+    links
+}
+
+/// Returns the configuration. `known` includes the links to former candidates.
+pub(crate) fn render(
+    instances: &[Instance],
+    known: &[Link],
+    files: Files<'_>,
+) -> Result<String, KeepalivedError> {
     let plain_path = |path: &Path| plain(&path.to_string_lossy()).map(str::to_owned);
     let penalty_file = plain_path(files.penalty)?;
     let presence_file = plain_path(files.presence)?;
@@ -81,12 +103,12 @@ track_file penalty {{
 "
     );
     for instance in instances {
-        text.push_str(&render_instance(instance)?);
+        text.push_str(&render_instance(instance, known)?);
     }
     Ok(text)
 }
 
-fn render_instance(instance: &Instance) -> Result<String, KeepalivedError> {
+fn render_instance(instance: &Instance, known: &[Link]) -> Result<String, KeepalivedError> {
     let Instance {
         address,
         router_id,
@@ -103,10 +125,17 @@ fn render_instance(instance: &Instance) -> Result<String, KeepalivedError> {
         [] => std::slice::from_ref(address),
         peers => peers,
     };
-    let peers: String = peers
+    let mut lines: String = peers
         .iter()
         .map(|it| format!("        {it}{ttl}\n"))
         .collect();
+    // A former candidate without its daemon would take the address if it heard no holder. No packet
+    // arrives with a TTL of 0, so its own advertisements are ignored.
+    for (from, to) in known {
+        if from == source && !peers.contains(to) {
+            lines.push_str(&format!("        {to} max_ttl 0\n"));
+        }
+    }
     let host = with_host_prefix(*address);
     Ok(format!(
         "vrrp_instance {address} {{
@@ -119,7 +148,7 @@ fn render_instance(instance: &Instance) -> Result<String, KeepalivedError> {
     unicast_src_ip {source}
     check_unicast_src
     unicast_peer {{
-{peers}    }}
+{lines}    }}
     virtual_ipaddress {{
         {host}
     }}
@@ -177,7 +206,7 @@ mod tests {
 
     #[test]
     fn an_instance_is_unicast_and_waits_for_those_before_it() {
-        let text = render(&[instance()], files("/run/penalty")).unwrap();
+        let text = render(&[instance()], &[], files("/run/penalty")).unwrap();
         for line in [
             "interface eth0.7",
             "down_timer_adverts 8",
@@ -185,6 +214,22 @@ mod tests {
             "192.0.2.10/32",
         ] {
             assert!(text.lines().any(|it| it.trim() == line), "{line}\n{text}");
+        }
+    }
+
+    #[test]
+    fn a_former_candidate_gets_advertisements_and_is_ignored() {
+        let before = links(&[instance()], &[]);
+        let alone = [Instance {
+            peers: Vec::new(),
+            ..instance()
+        }];
+        for (instances, is_former) in [(alone, true), ([instance()], false)] {
+            let known = links(&instances, &before);
+            assert_eq!(known, before);
+            let text = render(&instances, &known, files("/a")).unwrap();
+            assert_eq!(text.contains("192.0.2.2 max_ttl 0"), is_former);
+            assert_eq!(text.contains("192.0.2.2 min_ttl 255"), !is_former);
         }
     }
 
@@ -204,8 +249,8 @@ mod tests {
                 device: text.to_owned(),
                 ..instance()
             };
-            assert!(render(&[named], files("/a")).is_err(), "{text:?}");
-            assert!(render(&[instance()], files(text)).is_err(), "{text:?}");
+            assert!(render(&[named], &[], files("/a")).is_err(), "{text:?}");
+            assert!(render(&[instance()], &[], files(text)).is_err(), "{text:?}");
         }
     }
 }

@@ -46,6 +46,8 @@ const POINTS_MAX: u8 = 5;
 const PRESENCE: &str = "daemon.lock";
 /// A line of `ADDRESS DEVICE` for each address that keepalived may have added.
 const ADDRESSES: &str = "addresses";
+/// A line of `SOURCE PEER` for each present or former candidate, newest first.
+const LINKS: &str = "links";
 const MAIN_PID: &str = "keepalived.pid";
 /// keepalived's child, which runs VRRP.
 const VRRP_PID: &str = "vrrp.pid";
@@ -177,7 +179,10 @@ impl Keepalived {
             presence: &self.directory.join(PRESENCE),
             flock: &find_program("flock")?,
         };
-        let config = config::render(instances, files)?;
+        let links = config::links(instances, &self.links());
+        let config = config::render(instances, &links, files)?;
+        let lines = links.iter().map(|(from, to)| format!("{from} {to}\n"));
+        self.write(LINKS, &lines.collect::<String>())?;
         let running = self.process(MAIN_PID).filter(|_| self.is_running());
         if running.is_none() {
             self.stop().await?;
@@ -206,7 +211,7 @@ impl Keepalived {
     /// Stops the process, and removes its addresses and its files.
     pub async fn remove(&self) -> Result<(), KeepalivedError> {
         self.stop().await?;
-        for name in [PENALTY, CONFIG] {
+        for name in [PENALTY, CONFIG, LINKS] {
             self.delete(name);
         }
         Ok(())
@@ -305,6 +310,14 @@ impl Keepalived {
         paths
             .filter(|path| path.ends_with(CONFIG))
             .any(|path| path.canonicalize().is_ok_and(|it| it == config))
+    }
+
+    fn links(&self) -> Vec<config::Link> {
+        let parse = |line: &str| -> Option<config::Link> {
+            let (from, to) = line.split_once(' ')?;
+            Some((from.parse().ok()?, to.parse().ok()?))
+        };
+        self.read(LINKS).lines().filter_map(parse).collect()
     }
 
     fn recorded(&self) -> Vec<(IpAddr, String)> {
