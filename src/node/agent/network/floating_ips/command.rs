@@ -1,5 +1,6 @@
 //! Runs the cluster's `--floating-ip-command` until it succeeds.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::process::{ExitStatus, Stdio};
@@ -53,7 +54,7 @@ pub(super) struct Trigger {
 pub(super) struct CommandRun {
     pub(super) trigger: Trigger,
     error: watch::Receiver<Option<String>>,
-    _attempts: AbortOnDropHandle<()>,
+    attempts: AbortOnDropHandle<()>,
 }
 
 impl CommandRun {
@@ -63,7 +64,7 @@ impl CommandRun {
         Self {
             trigger,
             error,
-            _attempts: AbortOnDropHandle::new(attempts),
+            attempts: AbortOnDropHandle::new(attempts),
         }
     }
 
@@ -71,6 +72,51 @@ impl CommandRun {
     /// all managers.
     pub(super) fn error(&self) -> Option<String> {
         self.error.borrow().clone()
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.attempts.is_finished()
+    }
+}
+
+/// Whether the command has failed to bring an address to this node. That outlasts the address, or
+/// the node would take it back.
+#[derive(Debug, Default)]
+pub(super) struct Takeovers {
+    command: Option<AssignedCommand>,
+    /// The addresses for which the command has not succeeded since this node was without them. The
+    /// provider may route any other one here, so that giving it up could only do harm.
+    pending: BTreeSet<IpAddr>,
+    has_failed: bool,
+}
+
+impl Takeovers {
+    /// Another program or secret gets a new chance.
+    pub(super) fn follow(&mut self, command: Option<&AssignedCommand>) {
+        if self.command.as_ref() != command {
+            self.command = command.cloned();
+            self.has_failed = false;
+        }
+        if command.is_none() {
+            self.pending.clear();
+        }
+    }
+
+    pub(super) fn record_absence(&mut self, address: IpAddr) {
+        self.pending.insert(address);
+    }
+
+    pub(super) fn record_success(&mut self, address: IpAddr) {
+        self.has_failed &= !self.pending.remove(&address);
+    }
+
+    pub(super) fn record_failure(&mut self, address: IpAddr) {
+        self.has_failed |= self.pending.contains(&address);
+    }
+
+    /// All addresses share one priority, so a node that may serve one of `held` keeps it.
+    pub(super) fn should_yield(&self, held: &[IpAddr]) -> bool {
+        self.has_failed && held.iter().all(|it| self.pending.contains(it))
     }
 }
 
@@ -151,6 +197,22 @@ mod tests {
     use swarmr_spec::secret::SecretPayload;
 
     use super::*;
+
+    #[test]
+    fn only_a_failed_takeover_makes_a_node_yield() {
+        let address = IpAddr::from([192, 0, 2, 10]);
+        let mut takeovers = Takeovers::default();
+        // A restarted daemon finds the address on its host.
+        takeovers.record_failure(address);
+        assert!(!takeovers.should_yield(&[address]));
+        takeovers.record_absence(address);
+        takeovers.record_failure(address);
+        assert!(takeovers.should_yield(&[address]) && takeovers.should_yield(&[]));
+        assert!(!takeovers.should_yield(&[address, [192, 0, 2, 11].into()]));
+        takeovers.record_success(address);
+        takeovers.record_failure(address);
+        assert!(!takeovers.should_yield(&[address]));
+    }
 
     #[tokio::test]
     async fn a_failing_command_is_reported_without_its_secret_and_retried() {

@@ -21,7 +21,7 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use self::command::{CommandRun, Trigger};
+use self::command::{CommandRun, Takeovers, Trigger};
 use super::gossip_health::GossipHealth;
 use super::proxy::readiness::{Phase, Verdict};
 use crate::backoff::Backoff;
@@ -38,6 +38,8 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 const COMMAND_DELAY: Duration = Duration::from_millis(1_500);
 /// A keepalived that exits sooner counts as failing.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// With more, a node would yield to one whose daemon is stopped, and which runs no command at all.
+const FAILED_TAKEOVER_POINTS: u8 = 2;
 
 #[derive(Debug)]
 pub(crate) struct FloatingIps {
@@ -61,6 +63,7 @@ pub(crate) struct FloatingIps {
     is_removed: bool,
     /// The command for each address that this node holds.
     commands: BTreeMap<IpAddr, CommandRun>,
+    takeovers: Takeovers,
     /// Since when this node holds each address.
     held_since: BTreeMap<IpAddr, Instant>,
     release_mark: u64,
@@ -93,6 +96,7 @@ impl FloatingIps {
             error: None,
             is_removed: false,
             commands: BTreeMap::new(),
+            takeovers: Takeovers::default(),
             held_since: BTreeMap::new(),
             release_mark: 0,
             presence: None,
@@ -131,7 +135,13 @@ impl FloatingIps {
         let mut instances = instances(node, assigned);
         instances.retain(|_| is_installed);
         let is_candidate = !instances.is_empty();
-        let verdict = *self.verdict.borrow_and_update();
+        let mut verdict = *self.verdict.borrow_and_update();
+        if self.takeovers.should_yield(&held(assigned)) {
+            let points = verdict.score.points;
+            let raised = points.saturating_add(FAILED_TAKEOVER_POINTS);
+            // The worst score would end the retries.
+            verdict.score.points = raised.min(Readiness::WORST_SCORE - 1).max(points);
+        }
         if verdict.score.is_stranded {
             let gossip = self.gossip.borrow().clone();
             instances.retain(|it| !has_lost_candidate(assigned, it.address, &gossip));
@@ -185,6 +195,7 @@ impl FloatingIps {
             return None;
         }
         self.commands.clear();
+        self.takeovers = Takeovers::default();
         self.held_since.clear();
         self.witness = Witness::default();
         self.rivals = Rivals::default();
@@ -257,9 +268,21 @@ impl FloatingIps {
         if self.commands.len() < running {
             self.release_mark = rand::random();
         }
+        self.takeovers.follow(assigned.command.as_ref());
         let Some(command) = &assigned.command else {
             return self.commands.clear();
         };
+        for address in assigned.floating_ips.iter().map(|it| it.address) {
+            let run = self.commands.get(&address);
+            let run = run.filter(|it| it.trigger.command == *command);
+            if !held.contains(&address) {
+                self.takeovers.record_absence(address);
+            } else if run.is_some_and(CommandRun::has_succeeded) {
+                self.takeovers.record_success(address);
+            } else if run.and_then(CommandRun::error).is_some() {
+                self.takeovers.record_failure(address);
+            }
+        }
         let floating_ips = assigned.floating_ips.iter();
         for floating in floating_ips.filter(|it| held.contains(&it.address)) {
             let since = self.held_since.entry(floating.address);
