@@ -37,6 +37,7 @@ fn entry_point_format_is_compatible_with_releases() {
         are_all_cut_off: false,
         are_enough_ready: false,
         missing_host_services: 0,
+        blocked_nodes: [].into(),
         ready_port: Some(8099),
         floating_ips: vec![AssignedFloatingIp {
             address: ADDRESS.into(),
@@ -87,5 +88,15 @@ fn entry_point_format_is_compatible_with_releases() {
         ..AssignedEntryPoint::default()
     };
     check_sample(&mut group, "missing-host-services", &missing);
+    let blocking = Condition {
+        blocks_containers: true,
+        ..Condition::default()
+    };
+    check_sample(&mut group, "blocks-containers", &blocking);
+    let blocked = AssignedEntryPoint {
+        blocked_nodes: [NodeId::from_bits(2)].into(),
+        ..AssignedEntryPoint::default()
+    };
+    check_sample(&mut group, "blocked-nodes", &blocked);
     group.finish();
 }

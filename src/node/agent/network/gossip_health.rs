@@ -76,7 +76,7 @@ impl Exclusions {
         }
     }
 
-    /// Adds the nodes that probes cannot reach across the overlays.
+    /// Adds the nodes whose tasks the overlays do not reach.
     pub(crate) fn add_unreachable(&mut self, nodes: &BTreeSet<NodeId>) {
         for node in nodes {
             self.silent.entry(*node).or_insert(PeerFailure::Suspected);

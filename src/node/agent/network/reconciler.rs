@@ -147,6 +147,7 @@ impl NetworkReconciler {
                 self.publish(&engine_networks, &data_path, assignment, None);
                 let mut exclusions = Exclusions::new(tasks.dead.clone(), &gossip, assignment);
                 exclusions.add_unreachable(&reachability.unreachable);
+                exclusions.add_unreachable(&assignment.routing.entry_point.blocked_nodes);
                 exclusions.misrouted = reachability.misrouted;
                 exclusions.unready = tasks.unready.clone();
                 exclusions.abandoned = lost_nodes.abandoned(assignment);

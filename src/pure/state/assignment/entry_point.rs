@@ -12,6 +12,9 @@ use swarmr_spec::service::{Mode, PublishMode};
 use crate::State;
 use crate::objects::floating_ip::EligibleNode;
 
+/// Keeps the size of an assignment independent of the number of nodes.
+const BLOCKED_NODES_MAX: usize = 64;
+
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AssignedEntryPoint {
@@ -31,6 +34,10 @@ pub struct AssignedEntryPoint {
     /// on others.
     #[serde(skip_serializing_if = "is_default")]
     pub missing_host_services: u8,
+    /// The nodes whose firewalls block their containers, also in a cluster without an entry point.
+    /// Probes do not show that, because they end at a node's gateway.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub blocked_nodes: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +91,12 @@ impl AssignedEntryPoint {
             are_all_cut_off: self.are_all_cut_off,
             are_enough_ready: self.are_enough_ready,
             missing_host_services,
+            blocked_nodes: self
+                .blocked_nodes
+                .iter()
+                .copied()
+                .filter(|it| *it != node)
+                .collect(),
             floating_ips: own.collect(),
             command: self.command.as_ref().filter(|_| is_candidate).cloned(),
         }
@@ -148,11 +161,16 @@ impl State {
         let are_all_cut_off = !conditions.is_empty() && conditions.iter().all(|it| it.is_cut_off);
         let fully_ready = conditions.iter().filter(|it| it.is_fully_ready).count();
         let secret = settings.secret.as_ref();
+        let blocked = self
+            .nodes()
+            .filter(|it| it.description.condition.blocks_containers);
+        let blocked = blocked.filter(|it| it.responds()).take(BLOCKED_NODES_MAX);
         AssignedEntryPoint {
             ready_port: settings.ready_port,
             are_all_cut_off,
             are_enough_ready: fully_ready > 0 && 3 * fully_ready >= conditions.len(),
             missing_host_services: 0,
+            blocked_nodes: blocked.map(|it| it.id).collect(),
             floating_ips: floating_ips.collect(),
             command: settings.command.clone().map(|path| AssignedCommand {
                 path,

@@ -53,6 +53,9 @@ pub struct Condition {
     /// Whether the node is ready and lacks no service. Never set in a cluster without an entry point.
     #[serde(skip_serializing_if = "is_default")]
     pub is_fully_ready: bool,
+    /// Whether the host's firewall drops the traffic to and from its containers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub blocks_containers: bool,
     /// The directory that keeps a manager's log which differed from the others', while it exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub diverged_log: Option<String>,

@@ -232,6 +232,21 @@ fn nodes_learn_when_all_of_them_are_cut_off() {
 }
 
 #[test]
+fn the_other_nodes_learn_of_a_firewall_that_blocks_containers() {
+    let mut log = cluster(2);
+    for is_blocked in [true, false] {
+        describe(&mut log, 2, |it| {
+            it.condition.blocks_containers = is_blocked
+        });
+        assert_eq!(
+            assigned(&log, 1).blocked_nodes.contains(&node(2)),
+            is_blocked
+        );
+        assert!(assigned(&log, 2).blocked_nodes.is_empty());
+    }
+}
+
+#[test]
 fn nodes_learn_when_a_third_of_them_are_fully_ready() {
     let mut log = cluster(4);
     set(&mut log, json!({"ReadyPort": 8099})).unwrap();

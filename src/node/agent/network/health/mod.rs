@@ -44,6 +44,8 @@ const UNBOUND_PORTS_MAX: usize = 1_000;
 pub(crate) enum Barrier {
     RoutePort,
     Forwarding,
+    /// It keeps the other nodes from the containers too.
+    Containers,
 }
 
 pub(crate) struct HealthCheck {
@@ -100,10 +102,16 @@ impl HealthCheck {
             self.publish(persistent_faults(&mut first_seen, faults, Instant::now()));
             let mut barriers = BTreeSet::new();
             barriers.extend(firewalls.blocks_routes.then_some(Barrier::RoutePort));
-            if firewalls.blocks_forwarding || self.prober.driver.drops_forwarding() {
-                barriers.insert(Barrier::Forwarding);
+            barriers.extend(firewalls.blocks_forwarding.then_some(Barrier::Forwarding));
+            if self.prober.driver.drops_forwarding() {
+                barriers.insert(Barrier::Containers);
             }
             let barriers = persistent(&mut first_seen_barriers, barriers, Instant::now());
+            let blocks_containers = barriers.contains(&Barrier::Containers);
+            self.node_description.send_if_modified(|node_description| {
+                let known = &mut node_description.condition.blocks_containers;
+                std::mem::replace(known, blocks_containers) != blocks_containers
+            });
             self.barriers
                 .send_if_modified(|known| std::mem::replace(known, barriers) != *known);
             let problems = self.proxy.borrow().clone().unwrap_or_default().problems;
