@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
@@ -130,6 +132,55 @@ fn check_former_nodes(hosts: &Hosts) -> Result<()> {
     emptied.start_daemon(&[])?;
     eventually("the emptied node withdraws", WAIT_LIMIT, || {
         ensure_removed(hosts, emptied, address.into())
+    })
+}
+
+#[test]
+fn extended_a_node_that_is_removed_while_its_daemon_is_stopped_takes_no_address() -> Result<()> {
+    let hosts = hosts(2)?;
+    hosts.explain(check_stopped_former_node(&hosts))
+}
+
+fn check_stopped_former_node(hosts: &Hosts) -> Result<()> {
+    let (manager, removed) = (&hosts[0], &hosts[1]);
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    form_with_one_manager(hosts)?;
+    create_service(manager, "--constraint node.hostname==h1")?;
+    swarmr(manager, &format!("update --floating-ip {address}"))?;
+    wait_for_status(manager, HEALTHY)?;
+
+    removed.stop_daemon()?;
+    let only_manager_holds = || {
+        let holders = holders(hosts, address.into())?;
+        let names = Vec::from_iter(holders.iter().map(|it| it.name()));
+        ensure!(names == [manager.name()], "{names:?}");
+        Ok(())
+    };
+    eventually("the manager holds", WAIT_LIMIT, only_manager_holds)?;
+    swarmr(manager, "node rm --force h2")?;
+    // Without advertisements, its keepalived would take over within a second.
+    sleep(Duration::from_secs(6));
+    ensure!(!keepalived_processes(removed).is_empty(), "it has ended");
+    only_manager_holds()
+}
+
+#[test]
+fn extended_tasks_behind_a_dropping_firewall_get_no_connections() -> Result<()> {
+    let hosts = hosts(2)?;
+    hosts.explain(check_dropping_firewall(&hosts))
+}
+
+fn check_dropping_firewall(hosts: &Hosts) -> Result<()> {
+    let (manager, worker) = (&hosts[0], &hosts[1]);
+    form_with_one_manager(hosts)?;
+    create_service(manager, "--mode global")?;
+    let chain = "chain inet own forward { type filter hook forward priority 0; policy drop; }";
+    worker
+        .sh(&format!("nft add table inet own && nft 'add {chain}'"))?
+        .ok()?;
+    eventually("the manager avoids the worker", 2 * WAIT_LIMIT, || {
+        (0..16).try_for_each(|_| ensure_served(hosts, (manager.address(), WEB_PORT)))
     })
 }
 
@@ -432,4 +483,41 @@ echo "$1 $(hostname)" >"$0.routed""#;
         wait_until_routed_to(wait_for_holder(hosts, address)?)?;
     }
     Ok(())
+}
+
+#[test]
+fn extended_a_holder_whose_command_fails_gives_the_address_back() -> Result<()> {
+    let hosts = hosts(2)?;
+    hosts.explain(check_failing_command(&hosts))
+}
+
+fn check_failing_command(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    form_with_one_manager(hosts)?;
+    create_service(manager, "--mode global")?;
+    let command = manager.folder().join("move");
+    write_script(&command, r#"[ ! -e "$0.fails-on-$(hostname)" ]"#)?;
+    let option = format!("--floating-ip-command {}", command.display());
+    swarmr(manager, &format!("update --floating-ip {address} {option}"))?;
+    wait_for_status(manager, HEALTHY)?;
+
+    let first = wait_for_holder(hosts, address)?;
+    let other = hosts.iter().find(|it| it.name() != first.name());
+    let other = other.context("one host")?;
+    let marker = format!("fails-on-{}", other.name());
+    fs::write(command.with_extension(marker), "")?;
+    let wait_until_held_by = |host: &Host| {
+        eventually(&format!("{} holds", host.name()), WAIT_LIMIT, || {
+            let holder = wait_for_holder(hosts, address)?;
+            ensure!(holder.name() == host.name(), "{} holds", holder.name());
+            Ok(())
+        })
+    };
+    first.sh("ip route del default")?.ok()?;
+    wait_until_held_by(other)?;
+    let restore = format!("ip route add default via {}", first.gateway());
+    first.sh(&restore)?.ok()?;
+    wait_until_held_by(first)
 }
