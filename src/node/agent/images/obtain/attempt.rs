@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarmr_io::registry::Failure;
 use swarmr_protocol::image::{
     ImageHolder, ImageOrigin, ImagePlatform, select_holder, without_superseded,
 };
@@ -35,6 +36,8 @@ pub(super) struct Attempt<'a> {
     /// The image that this node had for the reference when the attempt began.
     pub(super) local: Option<LocalImage>,
     pub(super) uses_registry: bool,
+    /// Whether no earlier pull may replace one that the registry denies.
+    pub(super) requires_access: bool,
     /// Why each source has failed.
     pub(super) problems: Vec<String>,
 }
@@ -90,7 +93,7 @@ impl Attempt<'_> {
             others.retain(|node| managers.contains(node) || provenance.copied_from == Some(*node));
         }
         let holders = self.holders(others).await;
-        let current = without_superseded(&holders);
+        let mut current = without_superseded(&holders);
         let builds = self.trusted_builds(&current).await;
         if !builds.is_empty() {
             // Skip the registry, whose image of that name may belong to a third party.
@@ -102,6 +105,13 @@ impl Attempt<'_> {
         }
         if let Some(obtained) = self.pull().await? {
             return Ok(obtained);
+        }
+        let is_denial = |problem: &String| Failure::of(problem) == Failure::Denied;
+        if self.requires_access && self.problems.first().is_some_and(is_denial) {
+            if is_pulled {
+                self.local = None;
+            }
+            current.retain(|holder| holder.origin(&self.repository) != ImageOrigin::Registry);
         }
         if is_pulled && self.local.as_ref().is_some_and(|local| local.is_native) {
             return self.fall_back(false).await;

@@ -126,6 +126,7 @@ impl Images {
                     platform: self.platform().await?,
                     local,
                     uses_registry,
+                    requires_access: desired.pull_policy() == Some(PullPolicy::Always),
                     problems: Vec::new(),
                 };
                 if reference.contains('@') {

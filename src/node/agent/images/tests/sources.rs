@@ -176,6 +176,24 @@ async fn a_build_on_another_node_is_found_under_every_pull_policy() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_the_policy_always_an_earlier_pull_does_not_replace_a_denied_one() {
+    const PRIVATE: &str = "private:1";
+    let always = Some(swarmr_spec::extension::PullPolicy::Always);
+    let nodes = nodes(2);
+    for (seed, name) in [(2, PRIVATE), (3, NAME)] {
+        let id = nodes[0].engine.add(build(seed), name);
+        let pinned = name.replace(":1", &format!("@{}", digest_of(name.as_bytes())));
+        nodes[0].engine.mark_pulled(id, &pinned);
+    }
+    for node in &nodes {
+        let error = node.obtain_with_policy(PRIVATE, always).await.unwrap_err();
+        assert!(error.to_string().contains("denied"), "{error}");
+        node.obtain_with_policy(NAME, always).await.unwrap();
+        node.obtain_image(PRIVATE).await.unwrap();
+    }
+}
+
 /// Adds an image to a node as `swarmr build` does, and returns its ID and its permanent name.
 async fn build_with_swarmr(node: &Node, seed: u8, name: &str) -> (Digest, String) {
     let id = node.engine.add(build(seed), name);
