@@ -835,7 +835,10 @@ fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_aft
     fs::write(row(new, "db"), "later").unwrap();
     run(new, "backup run");
     assert_eq!(lineages(), 2);
-    run(new, "volume restore db --from offsite --stop --force");
+    run(
+        new,
+        "volume restore db --from offsite --stop --force --only",
+    );
     assert_eq!(read_row(new, "db"), "later");
 }
 
