@@ -158,6 +158,8 @@ fn manager_disk_is_encrypted_and_autolock_requires_the_unlock_key() {
     let second = &local[1];
     let third = &local[2];
     first.init().unwrap();
+    // The default, because a restart and an unlock can outlast the 5 s of other tests.
+    run(first, "update --daemon-timeout 60s");
     store_canary_secrets(first);
     let tasks = converged(first, "web", 2).unwrap();
     assert_no_plaintext(first, &[]);
