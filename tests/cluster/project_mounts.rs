@@ -48,6 +48,7 @@ fn a_host_directory_binds_its_service_where_it_runs() -> Result<()> {
     let file = json!({"services": {"db": unbound}});
     fs::write(folder.path().join("old.yaml"), file.to_string())?;
     swarmr("stack deploy --resolve-image never -c old.yaml shop")?.ok()?;
+    fs::remove_file(folder.path().join("old.yaml"))?;
 
     deploy(manager, folder.path(), db.clone())?.ok()?;
     assert_eq!(text(&task()?, "/NodeID"), worker);
