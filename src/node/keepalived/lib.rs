@@ -8,6 +8,7 @@
 
 mod config;
 mod neighbours;
+#[cfg(target_os = "linux")]
 mod rivals;
 mod witness;
 
@@ -28,6 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub use config::Instance;
 pub use neighbours::find_neighbour;
+#[cfg(target_os = "linux")]
 pub use rivals::Rivals;
 pub use witness::Witness;
 
