@@ -38,9 +38,12 @@ impl Claim {
             if fs::create_dir(&folder).is_err() {
                 continue;
             }
-            let mut owner = File::create(folder.join("owner.pid"))?;
+            // Another process's sweep would take an unlocked file for that of a dead owner.
+            let draft = folder.join("owner.new");
+            let mut owner = File::create(&draft)?;
             owner.lock()?;
             writeln!(owner, "{}", std::process::id())?;
+            fs::rename(draft, folder.join("owner.pid"))?;
             return Ok(Self {
                 name,
                 folder,
