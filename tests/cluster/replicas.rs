@@ -113,6 +113,14 @@ impl Pair {
         Ok(taken_at)
     }
 
+    /// Runs `command` on the first row in the newest generation, which a failover would use. The holder
+    /// may be retiring an older one meanwhile.
+    fn damage_replica(&self, command: &str) -> Result<()> {
+        let files = format!("{STATE_DIR}/swarmr-replicas/generations/*/volumes/rows/first");
+        let newest = format!("$(printf '%s\\n' {files} | sort --version-sort | tail -n 1)");
+        self.sh(&format!("{command} {newest}")).map(drop)
+    }
+
     /// Returns once the failover is committed. The command would watch the new task for 5 s.
     fn fail_over(&self, arguments: &str) -> Result<Timestamp> {
         stated_time(&self.sh(&format!(
@@ -277,7 +285,6 @@ fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
     Pair::run(|pair| {
         pair.create_database(&format!("--volume-replicate rows:{ON_REQUEST}"))?;
         let task = pair.sh("swarmr service ps -q db")?;
-        let file = format!("$(find {STATE_DIR} -path '*/volumes/rows/first')");
         for (damage, reason) in [
             ("truncate --size 1", "4 of its bytes"),
             ("printf FIRST | tee", "files of rows have changed"),
@@ -288,7 +295,7 @@ fn a_failover_to_a_damaged_replica_is_refused_before_it_stops_the_task() {
             ),
         ] {
             pair.sync("rows")?;
-            pair.sh(&format!("{damage} {file}"))?;
+            pair.damage_replica(damage)?;
             let error = pair.fails("swarmr volume failover --yes --force rows", 4)?;
             ensure!(error.contains(reason), "{error}");
         }
@@ -315,9 +322,7 @@ fn a_failover_fails_if_the_replica_is_damaged_after_its_check() {
             eventually("the failover is committed", WAIT_LIMIT, || {
                 pair.volume("rows")?.last_failover.context("not yet")
             })?;
-            pair.sh(&format!(
-                "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
-            ))?;
+            pair.damage_replica("truncate --size 1")?;
             failover.join().unwrap()
         })?;
         ensure!(error.contains("4 of its bytes"), "{error}");
@@ -332,9 +337,7 @@ fn fail_promotion(pair: &Pair) -> Result<()> {
         "--strict-single --volume-replicate rows:{ON_REQUEST},auto-failover=2h"
     ))?;
     pair.sync("rows")?;
-    pair.sh(&format!(
-        "find {STATE_DIR} -path '*/volumes/rows/first' | xargs truncate --size 1"
-    ))?;
+    pair.damage_replica("truncate --size 1")?;
     pair.worker().link_down()?;
     eventually("the status has the cause", 3 * WAIT_LIMIT, || {
         let status = pair.manager().sh("swarmr status")?;
