@@ -80,7 +80,9 @@ class Scenario:
         self.session = Session(client)
         self.session.enter(f"status-{name}")
         self.session.section = f"status: {name}"
-        self.session.eventually(self.session.path(make("ServiceAccount", "default")), lambda it: it.status == 200)
+        # The reference's controllers add these later, and a new quota can miss what appears at the same time.
+        for default in make("ServiceAccount", "default"), make("ConfigMap", "kube-root-ca.crt"):
+            self.session.eventually(self.session.path(default), lambda it: it.status == 200)
         # What stands for each name that a server chose.
         self.aliases = {client.send("GET", "/api/v1/nodes").body["items"][0]["metadata"]["name"]: "NODE"}
         self.hashes: list[str] = []
