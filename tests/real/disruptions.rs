@@ -95,9 +95,16 @@ fn extended_a_flush_while_the_daemon_is_down_is_repaired_or_reported() -> Result
     };
     let steps = || {
         create(host, 1)?;
+        // Interfaces of no container, like those of a VPN or a virtual machine.
         on_engine(
             host,
-            &format!("iptables -P FORWARD DROP; docker run -d -p 8090:80 {IMAGE_WEB_1}"),
+            "ip link add other type bridge; ip link add guest master other type veth",
+        )?;
+        on_engine(
+            host,
+            &format!(
+                "iptables -P FORWARD DROP; docker run -d --name plain -p 8090:80 {IMAGE_WEB_1}"
+            ),
         )?;
         let before = rules()?;
         ensure!(before.contains("--dport 8090"), "{before}");
@@ -105,13 +112,23 @@ fn extended_a_flush_while_the_daemon_is_down_is_repaired_or_reported() -> Result
             on_engine(host, "grep -qa 'dport 8090' /var/lib/swarmr/engine-rules")
         })?;
         host.stop_daemon()?;
-        on_engine(host, "nft flush ruleset")?;
+        on_engine(host, "ip link delete guest; nft flush ruleset")?;
         host.start_daemon(&[])?;
         eventually("the rules are back", WAIT_LIMIT, || {
             let now = rules()?;
             ensure!(now == before, "{now}");
             requests(&hosts)
         })?;
+
+        // The next container could get the address, and with it the port.
+        host.stop_daemon()?;
+        on_engine(host, "docker rm -f plain; nft flush ruleset")?;
+        host.start_daemon(&[])?;
+        let now = eventually("the bridges' rules are back", WAIT_LIMIT, || {
+            requests(&hosts)?;
+            rules()
+        })?;
+        ensure!(!now.contains("--dport 8090"), "{now}");
 
         host.stop_daemon()?;
         on_engine(host, "nft flush ruleset; rm /var/lib/swarmr/engine-rules")?;

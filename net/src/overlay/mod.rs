@@ -34,6 +34,7 @@ pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, MI
 pub(crate) use diff::TUNNEL_PREFIX;
 pub use diff::{Plan, Step, diff, tunnel_name};
 pub use kernel::NetlinkError;
+pub(crate) use observe::bridge_ports;
 pub use observed::{ObservedBridge, ObservedOverlay, ObservedTunnel};
 pub use reconciler::{Overlay, OverlayProblem};
 pub use subnet6::{Range, Subnet6, Subnet6Error};

@@ -47,6 +47,18 @@ pub(super) async fn observe(
     Ok(collect(&tables, bridges))
 }
 
+/// Returns the indexes of the devices that are attached to one of `bridges`, which are indexes too.
+pub(crate) async fn bridge_ports(bridges: &BTreeSet<u32>) -> Result<BTreeSet<u32>, NetlinkError> {
+    let kernel = Kernel::open()?;
+    let links = kernel.handle.link().get().execute().try_collect();
+    let links = tokio::time::timeout(DEADLINE, links).await;
+    let links: Vec<LinkMessage> = links.map_err(|_| NetlinkError::TimedOut)??;
+    let ports = links
+        .iter()
+        .filter(|link| controller_of(link).is_some_and(|it| bridges.contains(&it)));
+    Ok(ports.map(|link| link.header.index).collect())
+}
+
 async fn read(kernel: &Kernel) -> Result<Tables, NetlinkError> {
     let handle = &kernel.handle;
     let neighbours = |family| {

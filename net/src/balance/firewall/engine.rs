@@ -15,7 +15,7 @@ use super::rules::{Bridges, bridges};
 use super::{DEADLINE, DropPolicies, EngineRulesCache, FirewallError};
 use crate::balance::{Family, TABLE};
 use crate::command::{self, CommandError};
-use crate::overlay::{DesiredOverlay, TUNNEL_PREFIX};
+use crate::overlay::{DesiredOverlay, TUNNEL_PREFIX, bridge_ports};
 
 /// Delay between two checks that must both find a table flushed before the table is restored. A
 /// starting engine removes its rules and writes them again, and a firewall reload may take several
@@ -266,8 +266,10 @@ impl EngineRules {
         let Some(cache) = &mut self.cache else {
             return;
         };
+        let bridges = self.v4.bridges().chain(self.v6.bridges()).collect();
+        let ports = async { bridge_ports(&bridges).await.ok() };
         let result = cache
-            .store(&self.v4, &self.v6, self.drop_policies, interface_indexes)
+            .store(&self.v4, &self.v6, self.drop_policies, ports)
             .await;
         if let Err(error) = &result
             && !self.is_cache_outdated

@@ -30,7 +30,9 @@ struct Content {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Complete {
     snapshots: Snapshots,
-    /// The indexes of the host's interfaces. A container that stops takes one with it.
+    /// The indexes of the ports of the engine's bridges. A container that stops takes one with it.
+    /// Other interfaces say nothing about that: a starting container's own end of its veth pair is
+    /// still on the host when the engine writes its rules.
     interfaces: BTreeSet<u32>,
 }
 
@@ -99,17 +101,21 @@ impl EngineRulesCache {
     }
 
     /// Writes the file if its content has changed. The rules must be those that the kernel has now,
-    /// or should have.
+    /// or should have. `bridge_ports` is awaited only if a container has rules.
     pub(super) async fn store(
         &mut self,
         v4: &Snapshot,
         v6: &Snapshot,
         drop_policies: DropPolicies,
-        interfaces: ListInterfaces,
+        bridge_ports: impl Future<Output = Option<BTreeSet<u32>>>,
     ) -> io::Result<()> {
         let snapshots = (v4.without_container_rules(), v6.without_container_rules());
         let has_container_rules = snapshots.0 != *v4 || snapshots.1 != *v6;
-        let interfaces = has_container_rules.then(interfaces).flatten();
+        let interfaces = if has_container_rules {
+            bridge_ports.await
+        } else {
+            None
+        };
         let content = Content {
             boot_id: self.boot_id.clone(),
             snapshots,
@@ -171,7 +177,9 @@ mod tests {
             v6: false,
         };
         cache
-            .store(&v4, &Snapshot::default(), policies, || Some([1, 2].into()))
+            .store(&v4, &Snapshot::default(), policies, async {
+                Some([1, 2].into())
+            })
             .await
     }
 
@@ -228,7 +236,7 @@ mod tests {
         let mut cache = cache_in(directory.path(), "boot");
         let empty = Saved::default();
         cache
-            .store(&empty.v4, &empty.v6, empty.drop_policies, || None)
+            .store(&empty.v4, &empty.v6, empty.drop_policies, async { None })
             .await
             .unwrap();
 

@@ -76,6 +76,11 @@ impl Snapshot {
         lost
     }
 
+    /// Returns the interface indexes of the engine's bridges.
+    pub(super) fn bridges(&self) -> impl Iterator<Item = u32> {
+        self.bridges.values().copied()
+    }
+
     /// Returns a copy that has only the permanent rules.
     pub(super) fn without_container_rules(&self) -> Self {
         let mut copy = self.clone();
