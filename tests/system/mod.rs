@@ -422,6 +422,8 @@ impl Harness {
             let mut run = Run::new(Cluster::start(&self.swarmr, self.engine, &self.kubectl)?)?;
             run.run_steps(steps)
                 .inspect_err(|_| details = describe(&run))?;
+            // A test may still fail because a command that it counts on did not succeed.
+            println!("{}", run.transcript);
             let mut successes = self.successes.lock().unwrap();
             for action in run.effective {
                 *successes.entry(action).or_default() += 1;
