@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
+use swarmr_spec::text_file;
 
 use crate::file_set::{Content, Files};
 use crate::finding::Findings;
@@ -85,7 +86,7 @@ fn without_secrets(bytes: &[u8], documents: &mut [Node]) -> Option<String> {
         has_secrets |= redact(document);
     }
     if !has_secrets {
-        return String::from_utf8(bytes.to_vec()).ok();
+        return text_file::decode(bytes).ok();
     }
     if documents.iter().any(has_tag) {
         return None;
@@ -205,7 +206,7 @@ mod tests {
     use crate::{Folder, Variables};
 
     /// The first file is the one that is deployed.
-    fn source_of(written: &[(&str, &str)]) -> ReleaseSource {
+    fn source_of(written: &[(&str, impl AsRef<[u8]>)]) -> ReleaseSource {
         let environment = [("TAG", "v7"), ("UNUSED", "1"), ("BARE", "bare-value")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let request = Request {
@@ -222,7 +223,7 @@ mod tests {
         };
         let mut files = Files::new();
         for (path, text) in written {
-            files.insert((*path).to_owned(), Content::Bytes(text.as_bytes().to_vec()));
+            files.insert((*path).to_owned(), Content::Bytes(text.as_ref().to_vec()));
         }
         loop {
             match release_source(&request, &files) {
@@ -269,6 +270,19 @@ mod tests {
         let stored = format!("{source:?}");
         for value in ["hidden", "v7", "bare-value"] {
             assert!(!stored.contains(value), "{stored}");
+        }
+    }
+
+    #[test]
+    fn a_file_is_kept_as_the_same_text_in_every_encoding() {
+        let text = "# Café\nservices: {web: {image: 'web:${TAG}'}}\n";
+        let clean = source_of(&[("compose.yaml", text)]);
+        assert_eq!(clean.files[0].content, text);
+        let marked = format!("\u{feff}{text}");
+        let little = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        let big = Vec::from_iter(text.encode_utf16().flat_map(u16::to_be_bytes));
+        for bytes in [marked.as_bytes(), &little, &big] {
+            assert_eq!(source_of(&[("compose.yaml", bytes)]), clean);
         }
     }
 
