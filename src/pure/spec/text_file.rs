@@ -1,6 +1,8 @@
 //! Decodes text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark.
 
-use encoding_rs::{DecoderResult, UTF_8, UTF_16BE, UTF_16LE};
+use std::borrow::Cow;
+
+use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 /// A file that is not text in a supported encoding.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -20,15 +22,24 @@ impl EncodingError {
     }
 }
 
-/// Returns the text without a byte order mark. No byte is replaced or dropped.
-pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    let encoding = match bytes {
+fn encoding_of(bytes: &[u8]) -> &'static Encoding {
+    match bytes {
         // Without a byte order mark, detect UTF-16 by assuming that the first character is ASCII,
         // as YAML does.
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => UTF_16LE,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => UTF_16BE,
         _ => UTF_8,
-    };
+    }
+}
+
+/// Like [`decode`], but replaces what is invalid. This suits searching a file that is not passed on.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    encoding_of(bytes).decode_with_bom_removal(bytes).0
+}
+
+/// Returns the text without a byte order mark. No byte is replaced or dropped.
+pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
+    let encoding = encoding_of(bytes);
     // Unlike `Encoding::decode`, a decoder keeps the text before an error, which gives its line.
     let mut decoder = encoding.new_decoder_without_bom_handling();
     let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
@@ -175,6 +186,7 @@ mod tests {
             let big: Vec<u8> = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
             for bytes in [saved.as_bytes(), &little, &big] {
                 prop_assert_eq!(decode(bytes), Ok(text.clone()));
+                prop_assert_eq!(decode_lossy(bytes), text.as_str());
             }
         }
 

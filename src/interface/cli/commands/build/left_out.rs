@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use swarmr_api_types::build::dockerfile::ContextReads;
+use swarmr_spec::text_file;
 
 use super::archive::Archive;
 use super::ignore::{Pattern, escaped};
@@ -95,10 +96,9 @@ impl Needs<'_> {
         if !name.starts_with(".env") || !file.is_file() {
             return false;
         }
-        let text = std::fs::read_to_string(file).unwrap_or_default();
-        let names = text
-            .lines()
-            .filter_map(|line| Some(line.split_once('=')?.0));
+        let bytes = std::fs::read(file).unwrap_or_default();
+        let text = text_file::decode_lossy(&bytes);
+        let names = text_file::lines(&text).filter_map(|line| Some(line.split_once('=')?.0));
         let mut names = names.map(|name| name.trim().trim_start_matches("export "));
         names.any(|name| {
             BUNDLED_PREFIXES.iter().any(|it| name.starts_with(it)) && !self.args.contains(&name)
@@ -279,5 +279,20 @@ mod tests {
         assert_eq!(missed(&archive, Vec::new()), "!.env");
         assert_eq!(missed(&archive, vec!["VITE_API"]), "");
         assert_eq!(missed(&scan(root, ".env", "COPY . ."), Vec::new()), "");
+    }
+
+    #[test]
+    fn a_bundlers_variables_are_found_however_the_file_was_saved() {
+        let project = project();
+        let root = project.path();
+        let marked = "\u{feff}VITE_API=/api\r\n";
+        let utf16 = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        let latin1 = b"# caf\xe9\nVITE_API=/api\n";
+        for bytes in [marked.as_bytes(), &utf16, latin1, b"A=1\rVITE_API=/api\r"] {
+            std::fs::write(root.join(".env.production"), bytes).unwrap();
+            let archive = scan(root, "", "COPY . .");
+            assert_eq!(missed(&archive, Vec::new()), "!.env.production");
+            assert_eq!(missed(&archive, vec!["VITE_API"]), "");
+        }
     }
 }
