@@ -98,8 +98,8 @@ impl Needs<'_> {
         }
         let bytes = std::fs::read(file).unwrap_or_default();
         let text = text_file::decode_lossy(&bytes);
-        let names = text_file::lines(&text).filter_map(|line| Some(line.split_once('=')?.0));
-        let mut names = names.map(|name| name.trim().trim_start_matches("export "));
+        let names = text_file::lines(&text).filter_map(|line| Some(line.split_once(['=', ':'])?.0));
+        let mut names = names.map(|name| name.trim().trim_start_matches("export").trim_start());
         names.any(|name| {
             BUNDLED_PREFIXES.iter().any(|it| name.starts_with(it)) && !self.args.contains(&name)
         })
@@ -279,6 +279,24 @@ mod tests {
         assert_eq!(missed(&archive, Vec::new()), "!.env");
         assert_eq!(missed(&archive, vec!["VITE_API"]), "");
         assert_eq!(missed(&scan(root, ".env", "COPY . ."), Vec::new()), "");
+    }
+
+    #[test]
+    fn a_bundlers_variables_are_found_in_each_form_of_assignment() {
+        let project = project();
+        let root = project.path();
+        for (line, expected) in [
+            ("export\tVITE_API=/api", "!.env"),
+            ("export  VITE_API = /api", "!.env"),
+            ("VITE_API: /api?a=b", "!.env"),
+            ("# VITE_API=/api", ""),
+            ("NOTE=VITE_API: /api", ""),
+        ] {
+            std::fs::write(root.join(".env"), line).unwrap();
+            let archive = scan(root, "", "COPY . .");
+            assert_eq!(missed(&archive, Vec::new()), expected, "{line}");
+            assert_eq!(missed(&archive, vec!["VITE_API"]), "", "{line}");
+        }
     }
 
     #[test]
